@@ -117,7 +117,7 @@ def find_newest_release(recipe: Recipe, source: str, download: Download) -> Rele
     if not releases:
         raise ImageError(
             f"{recipe.key} is not in the list {source}: no URL matches {recipe.listed_as}. "
-            "`picluster image list` shows the available recipes"
+            "`picluster image list` shows the available images"
         )
     release = releases[0]
     if release.mechanism and release.mechanism != recipe.mechanism.value:

@@ -46,7 +46,7 @@ def build_cloud_init_files(mechanism: Mechanism, card: Card, existing: Mapping[s
     `user-data` comes last, since cloud-init ignores a half-written card without it. `existing` has the image's own boot
     files by name, of which only `cmdline.txt` is used.
     """
-    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md says what for.\n"
+    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md explains why.\n"
     # `instance-id` needs the hyphen: cloud-init ignores the underscore that the replaced file has.
     meta_data = {"instance-id": card.instance_id, "local-hostname": card.node, "dsmode": "local"}
     network = {

@@ -66,7 +66,7 @@ def _render_script(card: Card) -> str:
         "wired": render_wired_profile(card, card.address) if card.address else "",
         "announce": read_image_template("announce.sh"),
     }
-    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md says what for."
+    heading = f"# Written by picluster for {card.node} of {card.cluster}; docs/guides/cards.md explains why."
     text = read_image_template(SCRIPT)
     for placeholder in (HEADING, VALUES):
         if text.count(placeholder) != 1:

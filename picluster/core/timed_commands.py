@@ -50,7 +50,7 @@ class RunEnding(enum.Enum):
 
 @frozen_dataclass
 class TimedRun:
-    """The result of a timed command. It leaves its node, so it has nothing of the command's words or output."""
+    """The result of a scheduled command. It leaves its node, so it has nothing of the command's words or output."""
 
     full_name: str
     due_s: int

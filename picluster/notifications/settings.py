@@ -62,7 +62,7 @@ class Settings:
     new_versions: bool = True
     """Whether a weekly message names the images that have newer tags."""
     timers: tuple[str, ...] = ()
-    """The full names of the timed commands, which the inventory of a node lacks."""
+    """The full names of the scheduled commands, which the inventory of a node lacks."""
 
 
 def settings_text(settings: Settings) -> str:

@@ -13,13 +13,13 @@ ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/reference/commands.md"
 INTRODUCTION = f"""# Commands
 
-This page has the help of every command, as `picluster COMMAND --help` prints it. As a rule, the exit code 0 means done or
+This page lists each command's help, as `picluster COMMAND --help` prints it. As a rule, the exit code 0 means done or
 healthy, 1 partly done or degraded, and 2 not done or down.
 
 Commands find the inventory by themselves if there is only one, here or in `inventory/`. Otherwise name it with `-i` or
 `--inventory`, as in `-i home` or `-i ~/pis/home.toml`. That option is not repeated below.
 
-These commands of `services` also work without that word: {", ".join(f"`{name}`" for name in COMPOSE_WORDS)}."""
+These `services` subcommands also work on their own: {", ".join(f"`{name}`" for name in COMPOSE_WORDS)}."""
 PAGE_NAME = re.compile(r"docs/([a-z]+/[a-z-]+\.md)|hardware\.md")
 
 

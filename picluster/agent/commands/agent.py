@@ -1,11 +1,11 @@
-"""Run the agent in the foreground, the daemon that holds and hands over floating addresses. SIGTERM and SIGINT end it.
+"""Run the agent in the foreground. This daemon holds and hands over floating addresses. SIGTERM and SIGINT end it.
 
     picluster agent --config agent.toml    run the agent with this configuration file
     picluster agent --check                print what this machine's kernel supports, and start nothing
     picluster agent --clean-up             remove the addresses that a killed agent left
 
 On a node, systemd starts the agent.
-Its configuration file says which node of which inventory this machine is (docs/reference/inventory.md has every key):
+Its configuration file names this machine's node and its inventory (docs/reference/inventory.md has every key):
 
     node = "pi1"
     inventory = "cluster.toml"
@@ -13,11 +13,11 @@ Its configuration file says which node of which inventory this machine is (docs/
 
 It logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
 
-With --check it starts nothing and changes nothing. It prints which parts of the protection this machine's kernel supports,
+With --check it starts nothing and changes nothing. It prints which protections this machine's kernel supports,
 and how to get the others; exit code 0 if all are supported, 1 if not. docs/concepts/failover.md explains the parts.
 
 With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
-whenever the agent has ended (docs/reference/provisioning.md). While an agent runs it refuses.
+whenever the agent exits (docs/reference/provisioning.md). It refuses while an agent runs.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@
     picluster restore wiki --from notes         restore a version from before the service was renamed
 
 It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
-data is backed up, and it starts with the restored data. With a mirrored volume, or without room for both, it
+data is backed up, and it starts with the restored data. With a mirror, or no room for both versions, it
 stops before the download. If the newest version is incomplete or much smaller, you have to choose with --id.
 See docs/guides/backup.md.
 

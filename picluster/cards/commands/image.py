@@ -61,7 +61,7 @@ class FetchOptions(ListOptions):
     image: str = word(
         "IMAGE",
         default=DEFAULT_IMAGE,
-        help=f"the image to download or check: a recipe ({', '.join(recipe.key for recipe in load_image_recipes())}), "
+        help=f"the image to download or check: a name ({', '.join(recipe.key for recipe in load_image_recipes())}), "
         "or an .img file, optionally compressed as .xz, .zst, .gz or .zip (default: %(default)s)",
     )
 

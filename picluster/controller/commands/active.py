@@ -1,6 +1,6 @@
-"""End the standby of this node, or of the named one, so that it may hold addresses again.
+"""Take this node, or the named one, off standby so that it may hold addresses again.
 
-    picluster active pi2    end the standby of pi2
+    picluster active pi2    take pi2 off standby
 
 Addresses that moved away stay where they are, unless `failback` is set. See docs/guides/nodes.md.
 """

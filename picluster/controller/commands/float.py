@@ -1,6 +1,6 @@
 """Let the address of your old Docker machine float, so that devices can keep using it when that machine fails.
 
-    picluster float 192.168.1.11           the Pis answer at this address; if it is a Pi's, that Pi gets another
+    picluster float 192.168.1.11           float this address; a Pi that has it now gets a new one
     picluster float 192.168.1.11 --undo    give it back
 
 Each old port is forwarded to its app. If the machine is not a node, switch it off first. See docs/guides/old-address.md.

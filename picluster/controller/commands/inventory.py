@@ -5,12 +5,12 @@
     picluster inventory --ansible                     print all groups and hosts for Ansible
     picluster inventory --ansible --host pi1          print the variables of one host
 
-Ansible needs a program: an executable file `pis.sh` with two lines, then `ansible -i pis.sh voters -m ping`.
+For Ansible, save the two lines below as an executable `pis.sh`, then run `ansible -i pis.sh voters -m ping`.
 
     #!/bin/sh
     exec picluster inventory /path/to/home.toml --ansible "$@"
 
-The groups are voters, witnesses and candidates. docs/reference/inventory.md has all keys of the file.
+The groups are voters, witnesses and candidates. docs/reference/inventory.md lists all the keys.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@
     picluster move web --to pi3 -i home    move web in the cluster home, if you have several inventories
     picluster move --balance               spread the apps over the Pis, one at a time
 
-A bare address is down for a few milliseconds. Services keep running while their data is copied, then stop, and
-start on the other node. If that node could not run them, or does not get all data, they stay where they are.
+An address without services is down for a few milliseconds. Services keep running while their data is copied, then stop, and
+start on the other node. If that node cannot run them or does not get all the data, they stay where they are.
 See docs/guides/nodes.md.
 
 Exit code 0: the services answer on that node.

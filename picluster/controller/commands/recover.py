@@ -6,7 +6,7 @@
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
     picluster recover --from 192.168.1.23            get inventory and secrets from the Pi that keeps the backups
 
-It lets a minority run alone, picks the newest data from copies, disks and backups, and sets up new cards. It deletes no
+It overrides a lost majority, picks the newest data from copies, disks and backups, and sets up new cards. It deletes no
 data. After an interruption, run it again. See docs/guides/lost.md.
 
 Exit code 0: all services run; 1: some do not, or no Pi answers; 2: nothing was done.

@@ -18,7 +18,7 @@ COMMAND = CommandGroup(
         "ps",
         "list apps and services and where they run",
         "picluster.services.commands.list_services:PS",
-        "    picluster services ps              list all apps and services, one row for each healthy one\n"
+        "    picluster services ps              list all apps and services; a healthy one takes one row\n"
         "    picluster services ps immich       show one app in detail\n"
         "    picluster services ps immich -w    watch one app until Ctrl-C\n\n"
         "See docs/guides/services.md.",

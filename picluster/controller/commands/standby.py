@@ -2,7 +2,7 @@
 
     picluster standby pi2    move the addresses and services of pi2 to other nodes
 
-Its addresses move to other nodes. If no other node gets all data of a service, the standby is refused. `picluster active` or
+Its addresses move to other nodes. Standby is refused if no other node gets all of a service's data. `picluster active` or
 the next boot ends the standby. See docs/guides/nodes.md.
 """
 

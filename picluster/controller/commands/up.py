@@ -10,10 +10,10 @@ cluster.
     picluster up --wait 10m             wait up to ten minutes for Pis that are not plugged in yet
 
 If a node fails, the others continue. After an interruption, run it again. Running agents are restarted one at
-a time. It ends when all services answer, and undoes an update of a service that fails. See docs/guides/up.md and
+a time. It ends when all services respond, and rolls back any failed service update. See docs/guides/up.md and
 docs/guides/updates.md.
 
-Exit code 0: applied, and healthy (with --dry-run: all nodes were planned); 1: work remains, or
+Exit code 0: applied, and healthy (with --dry-run: every node has a plan); 1: work remains, or
 the cluster has problems; 2: all nodes failed, an edit was refused, or the command line was wrong.
 """
 

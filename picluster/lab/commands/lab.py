@@ -1,10 +1,10 @@
-"""Run a lab of virtual Pis that boot: Debian with systemd in each, and the agent as a service. Needs root.
+"""Run a lab of virtual Pis that each boot Debian with systemd and run the agent as a service. Needs root.
 
     picluster lab up         boot three virtual Pis
     picluster lab cut pi1    cut the power of pi1
     picluster lab down       end the lab
 
-The subcommands cut, plug, freeze, thaw and reboot print the outage that a client with 1,000 requests a second measured.
+The subcommands cut, plug, freeze, thaw and reboot print the outage seen by a client sending 1,000 requests a second.
 See docs/project/lab.md.
 """
 

@@ -1,15 +1,15 @@
 """Test the failover rules under seeded faults: a whole cluster in memory, with drifting clocks, a network that loses,
-delays and repeats datagrams, machines that freeze, crash and lose power, moves by users, and changes of the voters.
+delays and repeats datagrams, machines that freeze, crash and lose power, manual moves, and voter changes.
 
     picluster simulate --seeds 2000              simulate 2,000 clusters, and print a summary
     picluster simulate --seed 17 --transcript    print one simulation line by line
-    picluster simulate --services --seeds 100    add services that may not run twice
+    picluster simulate --services --seeds 100    add single-instance services
     picluster simulate --gateway --seeds 100     simulate two nodes whose gateway breaks their tie
     picluster simulate --recovery --seeds 100    lose a majority, recover, and let it return
 
-Two nodes must never answer for one address or run such a service, and after the last fault every address has to be held
-within the guaranteed time. If a simulation violates that, the exit code is 1, and the command that repeats it is printed.
-See docs/concepts/failover.md.
+Two nodes must never answer for the same address or run the same single-instance service. After the last fault, every address
+must be held within the guaranteed time. If a simulation violates that, the exit code is 1, and a command to reproduce it is
+printed. See docs/concepts/failover.md.
 """
 
 from __future__ import annotations

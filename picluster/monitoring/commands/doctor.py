@@ -3,7 +3,7 @@
     picluster doctor                   check all nodes, their network, and the secrets on this machine
     picluster doctor pi2 -i home       check one node of the cluster home
     picluster doctor --all             also list what is fine
-    picluster doctor --report          show a file for a bug report, without secrets, and save it
+    picluster doctor --report          show and save a bug report file, without secrets
     sudo picluster doctor              on a Pi without an inventory, check that Pi alone, even without a network
 
 The doctor changes nothing. docs/help/doctor.md lists all topics.

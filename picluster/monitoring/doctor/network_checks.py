@@ -181,7 +181,7 @@ def check_mdns(evidence: Evidence) -> Iterator[Finding]:
     missed = sorted(running_agents - discovered_agents)
     if missed and not obstacles:
         observation = (
-            f"the agents of {' and '.join(missed)} are running, but mDNS does not find them; "
+            f"the agents on {' and '.join(missed)} are running, but mDNS does not find them; "
             f"it finds {len(discovered_agents & running_agents)} others"
         )
         yield warning(observation, fix)

@@ -43,7 +43,7 @@ ADD_HELP = f"""\
 
 The kinds of receivers are:
 
-    ntfy       a topic of ntfy, with a QR code for your phone (default)
+    ntfy       an ntfy topic, with a QR code for your phone (default)
     webhook    any URL that accepts JSON
     apprise    email, Telegram and a hundred more
     ping       a URL that raises an alarm when all Pis are silent

@@ -39,7 +39,7 @@ def save_notify_settings(inventory: Path, settings: Settings) -> None:
 
 
 def build_node_settings(source: str, inventory: Inventory) -> Settings | None:
-    """Return the notification settings for the nodes, with certificate expiries and timed commands added.
+    """Return the notification settings for the nodes, with certificate expiries and scheduled commands added.
 
     The result is None if the cluster has no receiver. `source` is the path of the inventory.
     """

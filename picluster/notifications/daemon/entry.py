@@ -147,7 +147,7 @@ class NotifierRun:
                 self._notifier.receive_report(report, self._now_s())
 
     def _observe_cluster(self) -> None:
-        """Give the notifier the queued incidents, the card usage, the results of timed commands and a new cluster snapshot.
+        """Give the notifier queued incidents, card usage, the results of scheduled commands and a new cluster snapshot.
         This empties the queue of incidents, and forgets what was last shared with the other nodes, so that they get a new
         report."""
         while not self._incidents.empty():

@@ -158,9 +158,9 @@ def judge_rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
 
 
 def judge_timed_runs(runs: Iterable[TimedRun], timers: Collection[str]) -> Iterator[Alert]:
-    """Yield an alert for each timed command that says whether its latest run, on any node, succeeded.
+    """Yield an alert for each scheduled command that says whether its latest run, on any node, succeeded.
 
-    `timers` has the full names of the timed commands that the inventory still has.
+    `timers` has the full names of the scheduled commands that the inventory still has.
     """
     # A node may take a run for missed that another one has made.
     ordered = sorted(runs, key=lambda run: (run.due_s, run.ending is not RunEnding.MISSED))
@@ -168,7 +168,7 @@ def judge_timed_runs(runs: Iterable[TimedRun], timers: Collection[str]) -> Itera
     for full_name, run in latest.items():
         app, _, name = full_name.partition(".")
         key = Topic.TIMER.key(full_name)
-        subject = f"The timed command {name} of {app}"
+        subject = f"The scheduled command {name} of {app}"
         if run.has_succeeded:
             yield Alert(key, f"{subject} works again", TIMED_RUN_S)
         else:

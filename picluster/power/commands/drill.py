@@ -84,7 +84,7 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
     names: tuple[str, ...] = words(
         "SERVICE",
         completes=Completion.INVENTORIES,
-        help="the app or service to measure, optionally after the inventory (default: the first that can move)",
+        help="the app or service to measure; an inventory may precede it (default: the first that can move)",
     )
     address: str | None = option(
         "--address",

@@ -1,9 +1,9 @@
-"""Switch the power of nodes, using the smart plugs, PoE ports or rack outlets in the inventory.
+"""Turn nodes on or off, using the smart plugs, PoE ports or rack outlets in the inventory.
 
     picluster power all status         show which nodes have power
     picluster power pi1 cycle          switch pi1 off and on again, if it hangs or was shut down
     picluster power pi1,pi2 off        cut the power of both at once; unsaved data is lost
-    picluster power pi1 on             switch the power of pi1 on
+    picluster power pi1 on             turn pi1 on
 
 The command waits until the device confirms. It needs --force to switch off voters that the majority depends on,
 and a separate confirmation for this machine. For a clean shutdown, use `picluster shutdown`. See

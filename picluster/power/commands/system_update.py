@@ -1,4 +1,4 @@
-"""Install the updates of Debian's packages on one node after the other, while the services stay available.
+"""Install Debian package updates on one node at a time, while the services stay available.
 
     picluster system-update --dry-run     list the pending updates of each node
     picluster system-update               install the pending updates on all nodes

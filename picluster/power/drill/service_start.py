@@ -175,7 +175,7 @@ class GetUnitCommands(CommandRequest[list[list[_UnitCommand]]]):
         return f"busctl --json=short get-property {bus_object} {' '.join(COMMANDS)}"
 
     def read(self, reply: Reply) -> list[list[_UnitCommand]]:
-        """Return a list of timed commands for each property in `COMMANDS`. All are empty if the reply is unusable."""
+        """Return a list of scheduled commands for each property in `COMMANDS`. All are empty if the reply is unusable."""
         with suppress(KeyError, TypeError, ValueError):
             if not reply.code and len(reply.lines) == len(COMMANDS):
                 return [[_parse_unit_command(*fields) for fields in json.loads(line)["data"]] for line in reply.lines]

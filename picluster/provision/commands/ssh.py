@@ -3,7 +3,7 @@
     picluster ssh pi3                                  open a shell on pi3
     picluster ssh pi3 -- journalctl -u picluster -f    follow the agent's log on pi3
 
-The users, ports and jump hosts in ~/.ssh/config apply, as for all commands of picluster. See: picluster docs ssh
+The users, ports and jump hosts in ~/.ssh/config apply, as for all picluster commands. See: picluster docs ssh
 """
 
 from __future__ import annotations

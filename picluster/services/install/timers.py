@@ -1,4 +1,4 @@
-"""The units of timed commands, for each node that can run their app."""
+"""The units of scheduled commands, for each node that can run their app."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ from picluster.services.timers.schedule import parse_schedule
 
 
 def list_timer_resources(context: NodeContext, service: Service) -> Iterator[Resource]:
-    """Yield the files and the running systemd timer for each of the service's timed commands."""
+    """Yield the files and the running systemd timer for each of the service's scheduled commands."""
     for timed in _list_commands(context, service):
         command, unit, timer = _build_files(timed, context.node.name)
         yield from (command, unit, timer, restarts.Service(PART, timer.unit, (timer,)))
 
 
 def list_timer_entries(context: NodeContext, service: Service) -> Iterator[str]:
-    """Yield the entries of the node's list for the service's timed commands, so that `Leftovers` removes only others."""
+    """Yield the entries of the node's list for the service's scheduled commands, so that `Leftovers` removes only others."""
     for timed in _list_commands(context, service):
         for file in _build_files(timed, context.node.name):
             yield from (unit_entry(file.unit), file_entry(file.path))
 
 
 def _list_commands(context: NodeContext, service: Service) -> Iterator[TimedCommand]:
-    """Yield the service's timed commands, each with a time zone: nodes with different ones would run it at different
+    """Yield the service's scheduled commands, each with a time zone: nodes with different ones would run it at different
     times."""
     app = apps_of(context.inventory).get(service.app)
     for timed in app.timers if app else ():
@@ -44,7 +44,7 @@ def _list_commands(context: NodeContext, service: Service) -> Iterator[TimedComm
 
 
 def _build_files(timed: TimedCommand, node: str) -> tuple[ServiceFile, ServiceFile, ServiceFile]:
-    """Return the three files of a timed command: its description as JSON, its service unit and its timer unit."""
+    """Return the three files of a scheduled command: its description as JSON, its service unit and its timer unit."""
     unit = name_unit(timed.full_name, "service")
     timer = name_unit(timed.full_name, "timer")
     path = f"{COMMANDS}/{timed.full_name}.json"

@@ -1,4 +1,4 @@
-"""The one way into a running container: for `exec`, `cp`, timed commands and dumps.
+"""The one way into a running container: for `exec`, `cp`, scheduled commands and dumps.
 
 Whatever enters joins the container's control groups. So the app's limits apply to it, and it is paused and killed with the
 app when a lease is late. Commands are started by crun. `podman exec` would write its database to the card each time, fail on

@@ -19,7 +19,7 @@ LONGEST_TIMEOUT_S = 7 * 86_400
 
 
 def read_timers(app: Table, parts: Mapping[str, ServiceSpec], system_zone: str) -> tuple[TimedCommand, ...]:
-    """Read the timed commands from an app's section. `parts` has the app's services by their names in the Compose file."""
+    """Read an app's scheduled commands. `parts` has the app's services by their names in the Compose file."""
     sections = app.named_sections("timers", "cron")
     timers = tuple(
         TimedCommand(

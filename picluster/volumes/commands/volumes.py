@@ -1,4 +1,4 @@
-"""Show and manage the copied data of services: which copy of a volume is in use, and how old the others are.
+"""Show and manage replicated service data: which copy of a volume is in use, and how old the others are.
 
     picluster volumes                           show the copies on all nodes
     picluster volumes check pages --node pi2    look for damage in pi2's copy of the volume pages

@@ -1,4 +1,4 @@
-"""An app's log and its timed commands follow it from a Pi with Debian 13 to one with Debian 12, and outlast a power cut."""
+"""An app's log and its scheduled commands follow it from Debian 13 to Debian 12, and outlast a power cut."""
 
 import re
 import time
@@ -109,7 +109,7 @@ class Story:
         self.expect("chatter 9" not in journal and "their allowances" not in journal, "the journal is spared")
 
     def fail(self):
-        self.wait(lambda: "home: The timed command tidy of cloud failed" in self.phone.titles, "the phone rings")
+        self.wait(lambda: "home: The scheduled command tidy of cloud failed" in self.phone.titles, "the phone rings")
         self.wait(lambda: "timeout_s" in self.read_file("pi1") and "/proc/1/" in self.read_file("pi1"), "both have run")
         self.wait(lambda: "sleep 777" not in self.on_node("pi1", ON_NODE, "exec", "cloud", "busybox", "ps"), "it is killed")
 
@@ -137,7 +137,7 @@ class Story:
             self.print_in("pi2", "web", "echo a new line")
             self.expect(self.stage.says(follower, "a new line"), "a follower gets new lines")
         self.wait(lambda: not self.on_node("pi1", "sh", "-c", "grep -sx journalctl /proc/*/comm"), "the reader ends")
-        self.wait(lambda: "home: The timed command tidy of cloud works again" in self.phone.titles, "the phone rings")
+        self.wait(lambda: "home: The scheduled command tidy of cloud works again" in self.phone.titles, "the phone rings")
         self.apply("")
         self.expect(self.list_invocations() == invocations, "the edits restart no container")
         for node in ("pi1", "pi2"):

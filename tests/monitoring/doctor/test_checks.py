@@ -270,7 +270,7 @@ CASES = [
     ),
     Case("losses", WARNING, "12 %", spoiled("pi2", losing), "pi2"),
     Case(
-        *("mDNS", WARNING, "agents of pi3 are running, but mDNS does not find them"),
+        *("mDNS", WARNING, "agents on pi3 are running, but mDNS does not find them"),
         replace(
             HEALTHY,
             network=replace(

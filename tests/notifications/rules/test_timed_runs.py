@@ -1,4 +1,4 @@
-"""A timed command that fails is told once, whichever nodes run it."""
+"""A scheduled command that fails is told once, whichever nodes run it."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ from picluster.core.timed_commands import RunEnding, TimedRun
 from picluster.notifications.rules.upkeep_alerts import judge_timed_runs
 from tests.notifications.rules.house import NAMES, House
 
-FAILED = "The timed command cron of cloud failed"
+FAILED = "The scheduled command cron of cloud failed"
 
 
 def install_timers(house, *timers):
@@ -26,7 +26,7 @@ def test_failures_are_told_once_and_end_with_a_success_elsewhere_or_with_the_tim
     install_timers(house, "cloud.cron")
     for due_s, (node, exit_code) in enumerate((("pi3", 0), ("pi3", 7), ("pi3", 7), ("pi2", 7), ("pi1", 0), ("pi1", 1))):
         finish_run(house, node, due_s, exit_code)
-    assert house.titles == [FAILED, "The timed command cron of cloud works again", FAILED]
+    assert house.titles == [FAILED, "The scheduled command cron of cloud works again", FAILED]
     assert house.texts[0].startswith("It exited with code 7. See its output: picluster logs cloud")
     install_timers(house)
     finish_run(house, "pi1", 5, 1)

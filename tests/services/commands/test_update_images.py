@@ -143,7 +143,7 @@ def test_newer_tags_are_listed_and_only_chosen_ones_are_written(home):
         shown = home.update(*words)
         assert home.file.read_text() == before
     assert "notes: notes:1.9.0 → 1.10.1     picluster services update notes --to 1.10.1" in shown
-    assert "postgres:16.4-alpine → 17.2-alpine. A new major version may be unable to read its data" in shown
+    assert "postgres:16.4-alpine → 17.2-alpine. A new major version may be unable to read the old data" in shown
     assert "up to date" not in shown
     assert json.loads(home.update("--json"))["notes"].items() >= {"newer_tag": "1.10.1", "next_major": "2.0.0"}.items()
     home.update("--to", "newest", "--yes")

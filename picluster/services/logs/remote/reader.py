@@ -35,7 +35,7 @@ PIECE_S = 1.0
 FOLLOW_S = 0.25
 STREAMS = (b"stdout", b"stderr")
 TIMER_STREAM = "timer:"
-"""The prefix of a timed command's stream. The command's name follows it."""
+"""The prefix of a scheduled command's stream. The command's name follows it."""
 FILE_ENTRY = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6})\d*([+-]\d\d:\d\d) (\S+) ([FP]) ([^\n]*)\n")
 JOURNAL_ENTRY = re.compile(r"(\d+\.\d+) (\S+):(?: |$)(.*)", re.DOTALL)
 NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*|1: printf: printf: I/O error)")
@@ -161,7 +161,7 @@ class LogFile:
                     yield self._finish_line(stream)
 
     def _is_wanted(self, stream: bytes) -> bool:
-        """Tell whether lines of this stream are shown: stdout and stderr always, those of timed commands only on
+        """Tell whether lines of this stream are shown: stdout and stderr always, those of scheduled commands only on
         request."""
         return self._with_timers or stream in STREAMS
 

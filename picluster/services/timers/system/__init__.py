@@ -1,1 +1,1 @@
-"""Runs timed commands on a node, and keeps their results."""
+"""Runs scheduled commands on a node, and keeps their results."""

@@ -1,4 +1,4 @@
-"""Runs a timed command in its container, and appends its output to the container's log."""
+"""Runs a scheduled command in its container, and appends its output to the container's log."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ KILLED = 128 + signal.SIGKILL
 
 
 def append_to_log(timed: TimedCommand, output: bytes) -> None:
-    """Append a timed command's output to its container's log, in conmon's format.
+    """Append a scheduled command's output to its container's log, in conmon's format.
 
     A failure is only printed: a full card must not stop a command, which may be the one that cleans up.
     """

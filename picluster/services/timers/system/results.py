@@ -1,4 +1,4 @@
-"""Keeps the last result of each timed command in memory, for the notifier."""
+"""Keeps the last result of each scheduled command in memory, for the notifier."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from picluster.services.timers.places import RESULTS
 
 
 def read_results(folder: Path = Path(RESULTS)) -> tuple[TimedRun, ...]:
-    """Return the last run of each timed command on this node. Unreadable files are skipped."""
+    """Return the last run of each scheduled command on this node. Unreadable files are skipped."""
     runs = []
     for file in sorted(folder.glob("*.json")):
         with suppress(OSError, TypeError, ValueError):  # it was removed just now, or is of a later release
@@ -21,7 +21,7 @@ def read_results(folder: Path = Path(RESULTS)) -> tuple[TimedRun, ...]:
 
 
 def write_result(run: TimedRun, folder: Path = Path(RESULTS)) -> None:
-    """Store the run as the last result of its timed command, atomically."""
+    """Store the run as the last result of its scheduled command, atomically."""
     folder.mkdir(exist_ok=True)
     new_file = folder / f"{run.full_name}.new"
     new_file.write_text(json.dumps(to_plain(run)), encoding="utf-8")
@@ -29,5 +29,5 @@ def write_result(run: TimedRun, folder: Path = Path(RESULTS)) -> None:
 
 
 def forget_result(full_name: str) -> None:
-    """Delete the stored result of a timed command, if there is one."""
+    """Delete the stored result of a scheduled command, if there is one."""
     Path(RESULTS, f"{full_name}.json").unlink(missing_ok=True)

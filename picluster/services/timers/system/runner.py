@@ -112,7 +112,7 @@ def is_due(timed: TimedCommand, minute_s: int) -> bool:
 
 
 def main(command_file: str, node: str) -> None:
-    """Run the timed command in `command_file` if it is due and it is this node's turn, and record the result.
+    """Run the scheduled command in `command_file` if it is due and it is this node's turn, and record the result.
 
     A failure of the command is no failure of the unit, which would stay failed after the app has moved.
     """
