@@ -37,7 +37,7 @@ ON_RUNNING_PIS = [
     ("services update", "album --to 1 --yes", "album:2"),
     ("services rollback", "album --yes", "rolls back to the version"),
     ("services kept", "--restore {kept} --yes", "Replace"),
-    ("services kept", "--delete {kept} --yes", "Delete this data"),
+    ("services kept", "--delete {kept} --yes", "Permanently delete this data"),
     ("services copy", "album --stopped --yes", "→ /srv/album"),
     ("services cp", "home.toml album:/data", "this would copy"),
     ("services export", "album --to pi3 --yes", "starts on pi3"),
