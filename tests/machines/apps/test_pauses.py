@@ -93,6 +93,7 @@ def outlives_its_agent(album):
         album.stage.world.signal_agent(holder, number)
         album.stage.until(lambda holder=holder: album.is_frozen(holder), "the pause")
         album.owner.until_served(album=number.name)
+        assert album.owner.holder("album") == holder, "its agent was not back within the lease: is the machine overloaded?"
         assert len(album.shell(holder, "cat /srv/album/photos/starts").splitlines()) == 1
 
 
