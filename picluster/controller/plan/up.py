@@ -474,7 +474,8 @@ class ClusterProvisioner:
         marking_errors = notes.mark_folders_with_data(has_updated=bool(deployed.endings)) if notes else ()
         if survey.covers("services"):
             report = self._verification.await_takeovers(report, new)
-        report = self._verification.check_companions(report)
+        if survey.covers("agent"):  # otherwise the nodes may not know of new LEDs or a new button
+            report = self._verification.check_companions(report)
         return replace(report, troubles=(*report.troubles, *marking_errors))
 
     def _node_named(self, name: str) -> Node:
