@@ -207,4 +207,4 @@ def test_real_programs_are_the_same_on_a_copy_of_their_data_and_differ_without_i
             differences = [finding.difference for finding in findings if finding.difference]
             print(*differences, sep="\n")
             assert [finding.subject for finding in findings if finding.kind == "mount" and not finding.difference] == []
-            assert any("answers 200 for /wp-admin/install.php" in difference for difference in differences)
+            assert any("returns 200 for /wp-admin/install.php" in difference for difference in differences)
