@@ -43,6 +43,7 @@ def add(stage, **apps):
         (stage.desk / name).mkdir()
         (stage.desk / name / "compose.yml").write_text(compose)
         text += APP.format(name, number) + 'shares = ["/mnt/nas"]\n' * ("/mnt/nas" in compose)
+        text += 'disposable = ["/"]\n' * ("df -m /" in compose)  # then / is on the card, not in the small volume
     inventory.write_text(text)
     return owner, registry
 
