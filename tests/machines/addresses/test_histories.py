@@ -81,6 +81,8 @@ EXPLAINED = {
     r"rule .* socket cgroupv2 ": "nft lists only the number of a control group",
 }
 """The differences that are no bugs."""
+AFTER_AN_UNDO = r"pi1 address eth0 10\.77\.0\.21/32|pi1 route default |all mDNS pi1 "
+"""After `float --undo`, the Pi has both addresses and a static route until it boots (docs/guides/old-address.md)."""
 
 
 class World(PreparedWorld):
@@ -108,6 +110,7 @@ class History(ExitStack):
         self._router = self.enter_context(ExitStack())
         self._reserved = dict(RESERVED)
         self._is_private = True
+        self._has_returned = False
         self.faults = []
 
     def _begin(self):
@@ -210,6 +213,7 @@ class History(ExitStack):
         self._check_clients(f"{moment}, in their places")
         lines = {f"{name} {line}" for name in PIS for line in observe_node(self._stage, name)}
         lines |= {f"all {line}" for line in observe_announcements(self._stage)}
+        lines = {line for line in lines if not (self._has_returned and re.match(AFTER_AN_UNDO, line))}
         return {line for line in lines if not any(re.match(known, line.partition(" ")[2]) for known in EXPLAINED)}
 
     def _compare(self, lived, moment):
@@ -258,7 +262,8 @@ class History(ExitStack):
         self._toggle(("old_addresses",), add)
 
     def float(self):
-        way = "--undo" if "house" in self._keys()["addresses"] else "--new-address 10.77.0.21"
+        self._has_returned = "house" in self._keys()["addresses"]
+        way = "--undo" if self._has_returned else "--new-address 10.77.0.21"
         self._owner.asks(f"float {OLD} {way} --yes", 0)
 
     def failover(self):
