@@ -53,7 +53,7 @@ class Strip:
 class Pins(enum.Enum):
     """How an inventory writes the pins of a board."""
 
-    FIXED = "none to name"
+    FIXED = "not needed"
     COLOURS = "{ green = 17, red = 27 }"
     RGB = "{ red = 17, green = 27, blue = 22 }"
     ROW = "[17, 27, 22]"

@@ -46,7 +46,7 @@ def test_the_default_of_a_timer_is_that_of_the_default_preset(timer: str) -> Non
     default, meaning = rows(INVENTORY_PART)[f"failover.{timer}"]
     assert int(default.strip("`")) == getattr(PRESETS[DEFAULT_PRESET], timer)
     low, high = BOUNDS_MS[timer]
-    bounded = {"renewal_ms": "2/5 T", "retry_ms": "R", "rank_step_ms": "T/3"}
+    bounded = {"renewal_ms": "0.4 T", "retry_ms": "R", "rank_step_ms": "T/3"}
     shown_high = bounded.get(timer, f"{high:_}")
     assert re.search(rf"\b{low} to {shown_high}", meaning)
 
