@@ -326,4 +326,5 @@ def test_input_that_is_overtaken_by_the_end_of_its_command_leaves_the_login_open
 
     monkeypatch.setattr(transport, "_send_user_message", send_late)
     send(command)
+    assert signal.exists(), "no packet was held back"
     assert lines(shell, "echo still here") == (["still here"], 0)
