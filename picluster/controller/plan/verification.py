@@ -10,6 +10,7 @@ from functools import partial
 
 from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, build_agent_report, sees_all_well
+from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import RestartService
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.core.conditions.reasons import Code
@@ -128,21 +129,22 @@ class Verification:
         names = [node.node for node in report.nodes if node.state is not State.FAILED]
         snapshot = self._cluster.try_snapshot(names[0]) if names and report.standing else None
         warnings: list[str] = []
+        wait = self._cluster.make_wait(COMPANION_S)
         for view in snapshot.nodes if snapshot else ():
             parts = wiring_of(self._node_named(view.name)).wired_parts if view.name in names else ()
             failures = view.failed_parts
             if view.name in names and (parts or failures):
-                if status := self._await_companion(view.name, parts):
+                if status := self._await_companion(view.name, parts, wait):
                     failures = status.failures
                 elif not failures:
                     warnings.append(f"{view.name}: its companion does not report on its {' and '.join(parts)}")
             warnings += (f"{view.name}: {failure}" for failure in failures)
         return replace(report, warnings=(*report.warnings, *warnings))
 
-    def _await_companion(self, node: str, parts: Collection[str]) -> CompanionStatus | None:
-        """Return the companion's status once each of these parts works or has failed; None if that takes too long."""
+    def _await_companion(self, node: str, parts: Collection[str], wait: Wait) -> CompanionStatus | None:
+        """Return the companion's status once each of these parts works or has failed; None if `wait` ends first."""
         with suppress(ControlError):
-            for _ in self._cluster.make_wait(COMPANION_S):
+            for _ in wait:
                 status = self._cluster.fetch_status(node).companion
                 if status and {*status.working, *(failure.part for failure in status.failures)}.issuperset(parts):
                     return status

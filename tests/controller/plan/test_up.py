@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.install.agent import INVENTORY
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, find_duplicate_nodes, split_off_rolling_changes
+from picluster.controller.plan.verification import COMPANION_S, Verification
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.vitals import CompanionStatus, PartFailure
 from picluster.errors import AccessError, ProvisionError
+from picluster.lights.boards import Wiring
 from picluster.power.reboots import BOOT_ID
 from picluster.provision import steps
 from picluster.provision.compare import build_facts_query, compare_resources
@@ -416,3 +419,15 @@ def test_a_failed_part_of_a_companion_is_a_warning_unless_the_run_has_fixed_it(s
     stage.status.companions = {"pi2": CompanionStatus(failures=failures), "pi3": CompanionStatus()}
     report = stage.run(motd())
     assert (report.exit_code, report.warnings) == (0, ("pi2: LEDs failed: GPIO 17 is in use",))
+
+
+def test_silent_companions_are_awaited_together(stage: Stage) -> None:
+    inventory = replace(
+        stage.inventory, nodes=tuple(replace(node, settings=(Wiring(button=25),)) for node in stage.inventory.nodes)
+    )
+    report, pauses = stage.run(motd()), []
+    with NodePool(stage.open, stage.heard.prompts()) as pool:
+        cluster = Cluster(pool, inventory, pauses.append, now_s=lambda: sum(pauses))
+        warnings = Verification(cluster, stage.reach).check_companions(report).warnings
+    assert warnings == tuple(f"{name}: its companion does not report on its button" for name in NAMES)
+    assert sum(pauses) == pytest.approx(COMPANION_S, abs=1)
