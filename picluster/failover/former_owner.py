@@ -22,7 +22,9 @@ def excuse_former_owner(
         return effects
     if node.mac != claim.mac and str(floating.address) not in list_announced(node.name):
         return effects
-    text = f"{floating.name} ({floating.address}) cannot be taken yet because {node.name} still uses it as its own address"
+    text = (
+        f"{floating.name} ({floating.address}) cannot be taken over yet because {node.name} still uses it as its own address"
+    )
     notice = Emit(Event(EventKind.CONFLICT, Severity.INFO, text, floating.name, reason=claim.mac))
     alarm = Emit(make_address_in_use_event(floating, claim.mac))
     return [notice if effect == alarm else effect for effect in effects]

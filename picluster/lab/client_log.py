@@ -130,7 +130,7 @@ class ClientLog:
         return self._summarize_requests(since_ns, self._list_settled_requests(since_ns, now_ns))
 
     def list_answering_nodes(self, since_ns: int) -> tuple[str, ...]:
-        """Return the nodes that have answered since `since_ns`, in order of time, with one entry for each change of
+        """Return the nodes that have answered since `since_ns`, in chronological order, with one entry for each change of
         node."""
         nodes = [request.node for request in self._list_requests_since(since_ns) if request.node != NOBODY]
         return tuple(

@@ -19,7 +19,7 @@ healthy, 1 partly done or degraded, and 2 not done or down.
 Commands find the inventory by themselves if there is only one, here or in `inventory/`. Otherwise name it with `-i` or
 `--inventory`, as in `-i home` or `-i ~/pis/home.toml`. That option is not repeated below.
 
-These `services` subcommands also work on their own: {", ".join(f"`{name}`" for name in COMPOSE_WORDS)}."""
+These `services` subcommands also work without the `services` prefix: {", ".join(f"`{name}`" for name in COMPOSE_WORDS)}."""
 PAGE_NAME = re.compile(r"docs/([a-z]+/[a-z-]+\.md)|hardware\.md")
 
 

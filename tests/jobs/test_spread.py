@@ -81,7 +81,7 @@ def test_output_is_shown_once_and_in_order(pis):
     output, errors = pis.spread("-k", "--", "echo {} {#}; echo noise >&2", ":::", *"cab")
     assert output.splitlines() == ["c 1", "a 2", "b 3"]
     assert "noise" not in errors
-    assert "3 of 3 pieces done" in errors
+    assert "3 of 3 tasks done" in errors
 
 
 def test_a_run_continues_with_what_is_missing(pis):
@@ -161,7 +161,7 @@ def test_a_login_that_prints_text_is_named(pis):
 
 def test_a_plan_says_who_gets_how_much(pis):
     output, _ = pis.spread("--dry-run", "-j", "3", "--", "echo", ":::", "a", "b")
-    assert output.splitlines() == ["pi1  3 at once", "pi2  3 at once", "pi3  3 at once", "2 pieces, 9 at once"]
+    assert output.splitlines() == ["pi1  3 at once", "pi2  3 at once", "pi3  3 at once", "2 tasks, 9 at once"]
 
 
 def test_the_example_makes_a_picture_and_a_plot(pis):
@@ -214,7 +214,7 @@ def test_ctrl_c_ends_everything_and_the_next_run_goes_on(pis):
     process.send_signal(signal.SIGINT)
     _, errors = process.communicate(timeout=20)
     assert process.returncode == 130
-    assert "6 of 8 pieces are done" in errors
+    assert "6 of 8 tasks are done" in errors
 
 
 def test_again_does_not_send_the_earlier_results(pis):

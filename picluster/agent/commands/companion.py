@@ -1,7 +1,7 @@
 """Run the companion in the foreground. This daemon runs health checks, reads sensors, drives LEDs and serves the
 status page.
 
-    picluster companion --config agent.toml    run the companion of the agent with this configuration file
+    picluster companion --config agent.toml    run the companion with this agent configuration file
 
 On a node, systemd starts the companion. It reads the agent's configuration file, and stops on SIGTERM or SIGINT.
 See docs/reference/provisioning.md.

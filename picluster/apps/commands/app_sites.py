@@ -198,7 +198,11 @@ class AppSites:
             return "its port is unknown. Add it with --set port=NUMBER"
         published = self.imported.services[self.imported.names.index(part)].published
         is_taken = any(outer == port != inner and protocol == "tcp" for (inner, protocol), outer in published.items())
-        return f"another port is published as {port}. Change that mapping" if is_taken and "port" not in self.given else ""
+        return (
+            f"another port is already published as {port}. Change that mapping"
+            if is_taken and "port" not in self.given
+            else ""
+        )
 
 
 def has_guards(route: Route) -> bool:

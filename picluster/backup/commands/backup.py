@@ -2,7 +2,7 @@
 
     picluster backup                back up all services, each on the node where it runs
     picluster backup wiki           back up only this service
-    picluster backup --list         list the versions, and when each service was last rehearsed
+    picluster backup --list         list the backup versions, and when each service's restore was last rehearsed
     picluster backup --repair       read the whole repository, and fix any damage
     picluster backup --sheet        show a printable sheet with what picluster recover needs after a total loss
 

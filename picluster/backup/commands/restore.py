@@ -7,8 +7,8 @@
     picluster restore wiki --from notes         restore a version from before the service was renamed
 
 It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
-data is backed up, and it starts with the restored data. With a mirror, or no room for both versions, it
-stops before the download. If the newest version is incomplete or much smaller, you have to choose with --id.
+data is backed up, and it starts with the restored data. If the volume is a mirror or lacks room for both copies, the service
+stops before the download. If the newest backup is incomplete or much smaller than earlier ones, choose one with --id.
 See docs/guides/backup.md.
 
 Exit code 0: done; 1: the service does not run with the restored data; 2: it was not restored.

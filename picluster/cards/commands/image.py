@@ -7,7 +7,7 @@
     picluster image prepare pi1 --output pi1.img   write an image file for another program to flash
     picluster image verify pi1 sdb                 check that the card in sdb was made for pi1
 
-Images are cached in ~/.cache/picluster/images (or below $XDG_CACHE_HOME), and the cache is used when there is
+Images are cached in ~/.cache/picluster/images (or under $XDG_CACHE_HOME), and the cache is used when there is
 no network. See docs/guides/cards.md.
 
 Exit code 0: done; 1: some cards failed, or a card differs; 2: nothing was done.

@@ -1,4 +1,4 @@
-"""Let the address of your old Docker machine float, so that devices can keep using it when that machine fails.
+"""Turn the address of your old Docker machine into a floating IP, so that devices can keep using it when that machine fails.
 
     picluster float 192.168.1.11           float this address; a Pi that has it now gets a new one
     picluster float 192.168.1.11 --undo    give it back

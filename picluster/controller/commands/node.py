@@ -47,7 +47,9 @@ FIRST_BOOT_S = 1_800.0
 
 
 class InstallOptions(InventoryWord, WheelsOption, YesOption):
-    with_edits: bool = flag("--with-edits", help="install the services in this inventory (default: those now on the Pis)")
+    with_edits: bool = flag(
+        "--with-edits", help="install the services as this inventory defines them (default: as currently deployed)"
+    )
 
 
 class AddOptions(InstallOptions):

@@ -1,13 +1,13 @@
 """Recover the cluster after losing Pis, cards or this computer.
 
-    picluster recover                                find what is left, ask, and recover from it
+    picluster recover                                find what is left, and recover from it after confirmation
     picluster recover --dry-run                      only show what was found, and what would be lost
     picluster recover --use wiki=3fa9c1d2            choose which data a service uses, when asked to
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
     picluster recover --from 192.168.1.23            get inventory and secrets from the Pi that keeps the backups
 
-It overrides a lost majority, picks the newest data from copies, disks and backups, and sets up new cards. It deletes no
-data. After an interruption, run it again. See docs/guides/lost.md.
+It forces the cluster to run without quorum, picks the newest data from copies, disks and backups, and sets up new cards.
+It deletes no data. After an interruption, run it again. See docs/guides/lost.md.
 
 Exit code 0: all services run; 1: some do not, or no Pi answers; 2: nothing was done.
 """
@@ -52,7 +52,9 @@ class RecoverOptions(InventoryWord, YesOption):
         metavar="NAME=DATA",
         help="use this data for a service; recover prints the choices",
     )
-    with_edits: bool = flag("--with-edits", help="install the services in this inventory (default: those now on the Pis)")
+    with_edits: bool = flag(
+        "--with-edits", help="install the services as this inventory defines them (default: as currently deployed)"
+    )
     dry_run: bool = flag("--dry-run", help="show what was found without changing any node")
     wheels: Path | None = option(
         "--wheels",

@@ -2,7 +2,7 @@
 
     picluster services --watch    refresh the list every second
 
-An app's name stands for all of its containers, and immich/database for one.
+An app's name refers to all its containers; a name such as immich/database refers to one.
 See docs/guides/services.md, docs/guides/updates.md, docs/guides/recipes.md and docs/guides/compose.md.
 
 Exit code 0: all services run; 1: one does not; 2: no node answered.
@@ -47,12 +47,12 @@ COMMAND = CommandGroup(
         "move apps and their data from the Pis to a Docker host",
         "picluster.controller.old_addresses.commands.export",
         "    picluster services export immich --to me@nas    run immich under Docker on nas from now on\n\n"
-        "The named apps move together. If they do not respond there as before, all return to the Pis. After an\n"
-        "interruption, run the command again. See docs/guides/moving-in.md.",
+        "The named apps move together. If they respond differently on that host, they are all moved back to the Pis.\n"
+        "After an interruption, run the command again. See docs/guides/moving-in.md.",
     ),
     Subcommand(
         "import",
-        "copy the services of a Compose file into the inventory, once",
+        "do a one-time import of a Compose file's services into the inventory",
         "picluster.apps.commands.import_services",
         "    picluster services import compose.yml    write its services into the inventory\n\n"
         "Later changes to the Compose file have no effect. To keep using that file, run `picluster services add FOLDER`\n"
@@ -85,7 +85,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "password",
-        "change the password of a recipe's service or of USER@SITE, and apply it",
+        "change the password of a recipe-based service or a site user (USER@SITE)",
         "picluster.controller.commands.service_password",
         "    picluster services password pihole               change the password of a service\n"
         "    picluster services password anna@printer.home    change a site user's password\n\n"

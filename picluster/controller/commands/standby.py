@@ -2,8 +2,8 @@
 
     picluster standby pi2    move the addresses and services of pi2 to other nodes
 
-Its addresses move to other nodes. Standby is refused if no other node gets all of a service's data. `picluster active` or
-the next boot ends the standby. See docs/guides/nodes.md.
+Its addresses move to other nodes. Standby is refused if a service's data cannot be fully copied to another node.
+`picluster active` or the next boot ends the standby. See docs/guides/nodes.md.
 """
 
 from __future__ import annotations

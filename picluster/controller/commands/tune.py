@@ -4,7 +4,7 @@
     sudo picluster tune --json > pi1.json                save the measurement; do this on each candidate
     picluster tune --from pi1.json pi2.json --apply      write the lease for the worst node to the inventory
 
-The recommended lease is the shortest with at most --moves-a-year unwanted moves. Measuring does not disturb
+It recommends the shortest lease that keeps false failovers per year within --moves-a-year. Measuring does not disturb
 the cluster. --apply changes only the timers in this machine's inventory, and reloads a local agent. See
 docs/guides/tune.md.
 

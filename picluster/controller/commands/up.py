@@ -1,5 +1,4 @@
-"""Set up the nodes to match the inventory. It shows a plan, asks, applies the plan to all nodes, and checks the
-cluster.
+"""Set up the nodes to match the inventory. It shows a plan, asks for confirmation, applies the plan, and checks the cluster.
 
     picluster up                        set up all nodes, including new Pis
     picluster up immich                 apply only the edits of this app; other apps and services are left unchanged
@@ -10,7 +9,7 @@ cluster.
     picluster up --wait 10m             wait up to ten minutes for Pis that are not plugged in yet
 
 If a node fails, the others continue. After an interruption, run it again. Running agents are restarted one at
-a time. It ends when all services respond, and rolls back any failed service update. See docs/guides/up.md and
+a time. The command finishes when all services respond, and rolls back any failed service update. See docs/guides/up.md and
 docs/guides/updates.md.
 
 Exit code 0: applied, and healthy (with --dry-run: every node has a plan); 1: work remains, or

@@ -228,7 +228,7 @@ class JsonOption(Options):
 
 
 class VerboseOption(Options):
-    verbose: bool = flag("-v", "--verbose", help="also show details that need no attention")
+    verbose: bool = flag("-v", "--verbose", help="also show informational details")
 
 
 class DryRunOption(Options):

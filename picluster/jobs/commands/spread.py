@@ -2,14 +2,14 @@
 
     picluster spread -- ffmpeg -i {} {.}.mp4 ::: *.mov                convert each film on a node with a free core
     picluster spread -- python3 render.py {} ::: $(seq 500)           run a script once for each of 500 numbers
-    picluster spread --dry-run -- ffmpeg -i {} {.}.mp4 ::: *.mov      show how many pieces each node would run at once
+    picluster spread --dry-run -- ffmpeg -i {} {.}.mp4 ::: *.mov      show how many tasks each node would run at once
     picluster spread --example                                        render a Mandelbrot picture, and plot the speed-up
 
-Write the command as for GNU parallel. Arguments that are local files are sent along, and files that a piece
-creates or changes come back. If a node fails, the others take its pieces. Run it again to continue after
+Write the command as for GNU parallel. Local files named as arguments are copied to the node, and files that a task
+creates or changes are copied back. If a node fails, the others take its tasks. Run it again to continue after
 Ctrl-C, or to process new files. See docs/guides/batch-jobs.md.
 
-Exit code 0: all pieces succeeded; 1: some failed; 2: none succeeded.
+Exit code 0: all tasks succeeded; 1: some failed; 2: none succeeded.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class TaskOptions(Options):
     retries: str | None = option(
         "--retries", metavar="N", help="run a failed command up to N times, on another node if possible (default: once)"
     )
-    delay: str | None = option("--delay", metavar="S", help="wait this many seconds between starting pieces (default: 0)")
+    delay: str | None = option("--delay", metavar="S", help="wait this many seconds between starting tasks (default: 0)")
     halt: str | None = option(
         "--halt", metavar="WHEN", help="end the job early on this condition, such as now,fail=1 (default: never)"
     )
@@ -69,12 +69,12 @@ class TaskOptions(Options):
     tag: bool = flag("--tag", help="print the input before each line of output")
     link: bool = flag("--link", help="pair the values of several input lists by position, instead of using all combinations")
     max_args: int = option(
-        "-N", "--max-args", parse=int, default=1, metavar="N", help="use N inputs for each piece (default: 1)"
+        "-N", "--max-args", parse=int, default=1, metavar="N", help="use N inputs for each task (default: 1)"
     )
     arg_file: tuple[str, ...] = repeated("-a", "--arg-file", metavar="FILE", help="read inputs from this file")
     null: bool = flag("-0", "--null", help="inputs in files end with a NUL instead of a newline")
     basefile: tuple[str, ...] = repeated(
-        "--basefile", "--bf", metavar="FILE", help="send this file to the node with every piece"
+        "--basefile", "--bf", metavar="FILE", help="send this file to the node with every task"
     )
 
     def build_parallel_arguments(self) -> list[str]:
@@ -95,17 +95,17 @@ class SpreadOptions(TaskOptions, InventoryOption, LimitOption, JsonOption):
         parse=parse_job_count,
         default="100%",
         metavar="N",
-        help="how many pieces each node runs at once: a number, or 50%, +1 or -1 relative to its cores (default: 100%)",
+        help="how many tasks each node runs at once: a number, or 50%, +1 or -1 relative to its cores (default: 100%)",
     )
     timeout: float | None = option(
         "--timeout",
         parse=parse_duration_s,
         metavar="TIME",
-        help="kill a piece that takes longer than this, such as 10m (default: no limit)",
+        help="kill a task that takes longer than this, such as 10m (default: no limit)",
     )
-    again: bool = flag("--again", help="also rerun pieces that finished in an earlier run")
-    verbose: bool = flag("-v", "--verbose", help="show the standard error of all pieces, not just those that fail")
-    dry_run: bool = flag("--dry-run", help="only show how many pieces each node would run at once")
+    again: bool = flag("--again", help="also rerun tasks that finished in an earlier run")
+    verbose: bool = flag("-v", "--verbose", help="show the standard error of all tasks, not just those that fail")
+    dry_run: bool = flag("--dry-run", help="only show how many tasks each node would run at once")
     example: int | None = option(
         "--example",
         parse=int,
@@ -285,7 +285,7 @@ def show_plan(nodes: NodePool, piece_count: int) -> int:
         slots, reason = member.count_slots(nodes.jobs)
         rows.append((name, f"{slots} at once" if slots else "nothing", f"({reason})" if reason else ""))
     print(*format_table(rows), sep="\n")
-    print(f"{piece_count} pieces, {nodes.total_slots()} at once")
+    print(f"{piece_count} tasks, {nodes.total_slots()} at once")
     return 0 if nodes.total_slots() else 2
 
 

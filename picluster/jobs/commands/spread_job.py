@@ -65,7 +65,7 @@ class Job:
             obstacles = obstacles or self._describe_obstacles()  # all pieces can fail between two polls
         except KeyboardInterrupt:
             self._shut_down()
-            progress = f"{self._runs.done} of {self._piece_count} pieces are done"
+            progress = f"{self._runs.done} of {self._piece_count} tasks are done"
             show_message(f"\ninterrupted: {progress}, and nothing is left on the nodes. Run the command again to resume")
             raise
         finally:
@@ -135,7 +135,7 @@ class Job:
             for failure in list(runs.failed.values()):
                 show_message(f"✗ {failure.command}\n  {failure.node}{failure.node and ': '}{failure.reason}")
             for path in dict.fromkeys(runs.overwritten):
-                show_message(f"! more than one piece wrote {path}; the last one is kept")
+                show_message(f"! more than one task wrote {path}; the last one is kept")
             show_message(self._format_summary(speed_factor))
         if runs.done == self._piece_count:
             return 0
@@ -146,7 +146,7 @@ class Job:
         earlier = f", {runs.earlier} of them earlier (--again reruns them)" if runs.earlier else ""
         lost = f"; {runs.lost} restarted because their node was lost" if runs.lost else ""
         speed = "" if speed_factor is None else f", {speed_factor:.1f} times as fast as a single node"
-        return f"{runs.done} of {self._piece_count} pieces done{earlier} in {format_duration(self.elapsed_s)}{speed}{lost}"
+        return f"{runs.done} of {self._piece_count} tasks done{earlier} in {format_duration(self.elapsed_s)}{speed}{lost}"
 
     def _build_json_summary(self, speed_factor: float | None) -> dict[str, object]:
         runs = self._runs

@@ -223,7 +223,7 @@ class Piece:
             for path in sorted(path for path, fingerprint in files_after.items() if files_before.get(path) != fingerprint):
                 self._send_result_file(path)
         if self._cancelled:  # only now, since its folder may have been removed meanwhile
-            return UNABLE, "the piece was cancelled on the node"
+            return UNABLE, "the task was cancelled on the node"
         return END, f"{code if code >= 0 else 128 - code} {took_s} {int(timed_out)}"
 
     def _forward_output(self, pid: int, kinds: Mapping[int, bytes], deadline_s: float) -> bool:

@@ -2,7 +2,7 @@
 
 mmdebstrap builds each of them once, and it is kept for later labs under a name that depends on its recipe:
 
-    /var/cache/picluster/trixie-x86_64-<hash of the recipe>/           (or below $XDG_CACHE_HOME)
+    /var/cache/picluster/trixie-x86_64-<hash of the recipe>/           (or under $XDG_CACHE_HOME)
         root        the root file system
         packages    the apt repository for the Pis, `picluster.lab.booted.apt_repository`: in a lab there is no internet
 

@@ -40,7 +40,7 @@ UP_DETAILS = """\
     picluster lab up                       boot three Pis that run picluster
     picluster lab up --fresh --like pi3    boot three slow Pis without picluster
 
-The first lab builds the Pis' root file system, which takes half a minute. With --fresh each Pi is like a new card
+The first run builds the Pis' root file system, which takes half a minute. With --fresh each Pi is like a new card
 with Raspberry Pi OS, on which you can try `new`, `up` and `reset`."""
 POWER_SECTION = """
 [nodes.{name}.power]

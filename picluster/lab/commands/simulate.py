@@ -5,7 +5,7 @@ delays and repeats datagrams, machines that freeze, crash and lose power, manual
     picluster simulate --seed 17 --transcript    print one simulation line by line
     picluster simulate --services --seeds 100    add single-instance services
     picluster simulate --gateway --seeds 100     simulate two nodes whose gateway breaks their tie
-    picluster simulate --recovery --seeds 100    lose a majority, recover, and let it return
+    picluster simulate --recovery --seeds 100    lose a majority, recover, then bring the lost nodes back
 
 Two nodes must never answer for the same address or run the same single-instance service. After the last fault, every address
 must be held within the guaranteed time. If a simulation violates that, the exit code is 1, and a command to reproduce it is

@@ -1,6 +1,6 @@
-"""Show the uptime, outages and moves of each floating address, or with --services of each service.
+"""Show the uptime, outages and moves of each floating address, or of each service with --services.
 
-    picluster availability                  show all recorded time
+    picluster availability                  show the whole recorded history
     picluster availability --since 7d       show the last week; 2h, yesterday and 2026-12-10 work too
     picluster availability --svg home.svg   also save a picture
 

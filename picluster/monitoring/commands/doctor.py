@@ -6,7 +6,7 @@
     picluster doctor --report          show and save a bug report file, without secrets
     sudo picluster doctor              on a Pi without an inventory, check that Pi alone, even without a network
 
-The doctor changes nothing. docs/help/doctor.md lists all topics.
+This command changes nothing. docs/help/doctor.md lists all checks.
 
 Exit code 0: no problems; 1: warnings; 2: faults.
 """

@@ -1,8 +1,8 @@
-"""Show what happened in the cluster, in order of time.
+"""Show what happened in the cluster, in chronological order.
 
     picluster events                    show the last 50 events
     picluster events -f                 also follow new ones, until Ctrl-C
-    picluster events --since yesterday  show all since then; 2h, 1d, 14:00 and 2026-12-10 work too
+    picluster events --since yesterday  show all events since yesterday; 2h, 1d, 14:00 and 2026-12-10 work too
     picluster events --all              include other nodes' reports of the same event
     picluster events --json             print one JSON object per line
 
@@ -68,7 +68,7 @@ class EventsOptions(InventoryWord, LimitOption):
 
 
 def run(options: EventsOptions) -> int:
-    """Fetch the events of the selected nodes over SSH, print them in order of time, and return the exit code. Without
+    """Fetch the events of the selected nodes over SSH, print them in chronological order, and return the exit code. Without
     `--lines` or `--since`, these are the last 50. With `--follow`, keep printing new ones."""
     path = find_inventory(options.inventory)
     inventory = read_inventory(path)

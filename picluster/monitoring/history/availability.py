@@ -40,7 +40,7 @@ class Availability:
 
     @property
     def outages(self) -> tuple[Span, ...]:
-        """The spans without a holder, in order of time. An outage that still lasts ends with the period."""
+        """The spans without a holder, in chronological order. An outage that still lasts ends with the period."""
         return tuple(span for span in self.spans if span.state is State.DARK)
 
     @property

@@ -98,7 +98,7 @@ class LiveEventSorter:
         self._held.append((now_s, record))
 
     def pop_due(self, now_s: float) -> list[EventRecord]:
-        """Remove and return, in order of time, the records that were held back long enough and all older ones."""
+        """Remove and return, in chronological order, the records that were held back long enough and all older ones."""
         latest_us = max(
             (record.at_us for arrived_s, record in self._held if now_s - arrived_s >= self._hold_s), default=None
         )
@@ -109,7 +109,7 @@ class LiveEventSorter:
         return sorted(due_records)
 
     def pop_all(self) -> list[EventRecord]:
-        """Remove and return all records that are still held back, in order of time."""
+        """Remove and return all records that are still held back, in chronological order."""
         records = sorted(record for _, record in self._held)
         self._held = []
         return records

@@ -47,7 +47,7 @@ class ClusterHistory:
     """The events of several nodes in one sequence."""
 
     story: tuple[EventRecord, ...]
-    """All event records, in order of time."""
+    """All event records, in chronological order."""
     since_us: int
     """The time of the first known takeover."""
     until_us: int
@@ -104,7 +104,7 @@ class GetBootClock(CommandRequest[tuple[str, int]]):
 
 
 def merge_histories(histories: Sequence[NodeHistory]) -> ClusterHistory:
-    """Merge the histories of one or more nodes into one sequence, in order of time."""
+    """Merge the histories of one or more nodes into one sequence, in chronological order."""
     records = tuple(sorted(record for history in histories for record in history.told))
     until_us = min(history.asked_us for history in histories)
     takeover_times = (happened_us(record) for record in records if record.event.kind in (EventKind.TOOK, EventKind.HELD))

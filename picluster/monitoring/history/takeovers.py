@@ -64,7 +64,7 @@ class Takeovers:
         return True
 
     def list_for_address(self, address: str) -> list[Takeover]:
-        """Return the takeovers of this address, in order of time."""
+        """Return the takeovers of this address, in chronological order."""
         matching = (
             takeover
             for (name, _), takeovers in self._by_address_and_holder.items()

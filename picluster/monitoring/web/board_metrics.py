@@ -83,7 +83,7 @@ MEASURES = (
     Measure("link_errors_total", "link_errors", "Frames with an error, received or sent.", kind=Kind.COUNTER),
     Measure("received_bytes_per_second", "received_bytes_per_s", "Recent receive rate of the network interface."),
     Measure("sent_bytes_per_second", "sent_bytes_per_s", "Recent transmit rate of the network interface."),
-    Measure("job_pieces", "job_pieces", "How many job pieces and Slurm jobs are running."),
+    Measure("job_pieces", "job_pieces", "How many spread tasks and Slurm jobs are running."),
     Measure("security_updates", "security_updates", "How many packages have a security update waiting."),
     Measure("clock_synchronised", "clock_synchronised", "Whether the clock is synchronised with a time server."),
     Measure("uptime_seconds", "uptime_s", "How long the board has been up."),

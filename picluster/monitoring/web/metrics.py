@@ -34,7 +34,7 @@ ADDRESSES: Mapping[str, tuple[str, Callable[[FloatingView], float | None]]] = {
     "held_seconds": ("How long its holder has had it.", lambda floating: floating.held_for_s),
     "lease_seconds": ("How long a lease on it lasts.", lambda floating: floating.lease_ms * MILLI or None),
     "last_outage_seconds": (
-        "Time without a holder during its last move.",
+        "Time the address had no holder during its last move.",
         lambda floating: _scale(floating.last_move.outage_ms, MILLI) if floating.last_move else None,
     ),
 }

@@ -1,4 +1,4 @@
-"""Test failover by crashing the node that holds a floating address, and measure the outage. You are asked first.
+"""Test failover by crashing the node that holds a floating address, and measure the outage. Asks for confirmation first.
 
     picluster drill                     test the first service that can move; type the node's name to confirm
     picluster drill --address web -y    test the address web, without asking
@@ -84,7 +84,7 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
     names: tuple[str, ...] = words(
         "SERVICE",
         completes=Completion.INVENTORIES,
-        help="the app or service to measure; an inventory may precede it (default: the first that can move)",
+        help="the app or service to measure; you can put an inventory name before it (default: the first that can move)",
     )
     address: str | None = option(
         "--address",

@@ -6,7 +6,7 @@
     picluster power pi1 on             turn pi1 on
 
 The command waits until the device confirms. It needs --force to switch off voters that the majority depends on,
-and a separate confirmation for this machine. For a clean shutdown, use `picluster shutdown`. See
+and a separate confirmation to switch off the machine you are on. For a clean shutdown, use `picluster shutdown`. See
 docs/guides/power.md.
 
 Exit code 0: all nodes were switched; 1: only some; 2: none.

@@ -3,8 +3,8 @@
     picluster system-update --dry-run     list the pending updates of each node
     picluster system-update               install the pending updates on all nodes
 
-Each node goes on standby, installs, and reboots if it has to. The next one begins when all services answer and all copies
-are current. The command stops at the first failure. After an interruption, run it again.
+Each node goes on standby, installs its updates, and reboots if it has to. The next one begins when all services respond
+and all copies are current. The command stops at the first failure. After an interruption, run it again.
 See docs/guides/nodes.md.
 
 This command updates only the operating system. `picluster update` updates the container images of your apps, and

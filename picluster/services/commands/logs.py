@@ -4,7 +4,7 @@
     picluster logs              show the logs of the agents of all nodes
     picluster logs pi2 -f       follow the log of the agent on pi2
 
-On a node, it shows that node's lines. For other journal entries: `picluster run --root -- journalctl …`.
+When run on a node, it shows only that node's logs. For other journal entries: `picluster run --root -- journalctl …`.
 See docs/guides/logs.md.
 """
 

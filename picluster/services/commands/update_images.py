@@ -42,7 +42,9 @@ from picluster.services.system.image_registry import TAG, ImageRegistry
 
 NEWEST = "newest"
 MOST_CURRENT_LINES = 3
-DATABASE_WARNING = "A new major version may be unable to read the old data: first make a dump as described in its manual"
+DATABASE_WARNING = (
+    "A new major version may be unable to read the old data: first dump the data as described in the image's documentation"
+)
 
 
 @dataclass(slots=True)

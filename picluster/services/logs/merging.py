@@ -48,7 +48,7 @@ class MergedLog:
 
     def end_past(self, node: str) -> None:
         """Stop waiting for this node's past lines. After the last node, show notes on gaps in the record, then the past
-        lines in order of time and cut to the query's number, and then the lines that have arrived since.
+        lines in chronological order and cut to the query's number, and then the lines that have arrived since.
 
         The stored past lines are cleared then. A call for a node that is not awaited does nothing.
         """

@@ -3,7 +3,7 @@
 `picluster up` issues and renews the certificates for private domains; the Pis renew public ones themselves.
 See docs/guides/certificates.md.
 
-    picluster certificates --json     list the certificates for a script
+    picluster certificates --json     list the certificates as JSON
 
 Exit code 0: all certificates are valid; 1: a site has no certificate, or one that browsers reject.
 """
