@@ -35,7 +35,7 @@ class Difference(Enum):
         "Remove the app's size key, if it has one",
     )
     READ_ONLY_FILES = (
-        "a config file mounted on its own is read-only unless the container also mounts data",
+        "a config file mounted as a single file is read-only unless the container also has a data mount",
         "To make it writable, mount its folder",
     )
     WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "No action is needed")

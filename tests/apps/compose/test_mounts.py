@@ -32,7 +32,7 @@ def assert_told(imported, note):
         "a bare folder": ("{type: bind, source: a, target: /d, consistency: cached, bind: {selinux: z}}", ["app-a:/d"], ""),
         "a folder with the name of a file": ("'./old.conf:/d'", ["app-old-conf:/d"], ""),
         "the same by its whole path": ("'/opt/old.conf:/d'", ["app-old-conf:/d"], ""),
-        "a file that it may write": ("'./site.conf:/d'", [], "is read-only unless the container also mounts data"),
+        "a file that it may write": ("'./site.conf:/d'", [], "is read-only unless the container also has a data mount"),
         "the same beside data": ("'./site.conf:/d', 'data:/e'", ["app-data:/e", "app-site-conf:/d"], ""),
         "a database in a file": ("'./app.db:/d'", ["app-db:/d"], ""),
         "a picture": ("'./logo.png:/d:ro'", ["app-logo-png:/d:ro"], ""),
