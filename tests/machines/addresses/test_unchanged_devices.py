@@ -126,7 +126,7 @@ def move_in(stage, device):
     assert [
         text
         for text in ("pi1: password login will be disabled", "raspberrypi.local will no longer")
-        if text not in report.rpartition("migrated")[2]
+        if text not in report.rpartition("now floats")[2]
     ] == []
     assert f"{OLD_ADDRESS}/24" not in list_own_addresses(stage)
     type_command(stage, "move house --to pi2")
