@@ -180,7 +180,7 @@ def test_an_interface_that_is_missing_here_is_told_once() -> None:
     assert told.text in bench.agent.build_snapshot("12:00").notices
 
 
-ON_WIFI = "pi1 is on Wi-Fi (wlan0) instead of its cable (eth0)"
+ON_WIFI = "pi1 is on Wi-Fi (wlan0) instead of Ethernet (eth0)"
 
 
 def on_wifi(more=""):

@@ -142,7 +142,7 @@ def _restore_container_list(rollout: Rollout, group_name: str, last_update: Last
     service group that was rolled back. Nothing is done unless `last_update` was that of an app.
     """
     if last_update.app:
-        with suppress(ProvisionError):  # the next picluster up mends that
+        with suppress(ProvisionError):  # the next picluster up fixes that
             rollout.send_each(nodes, SetContainers(group_name, last_update.app, StoredInventory.read(last_update.sections)))
 
 

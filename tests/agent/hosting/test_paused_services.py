@@ -104,7 +104,7 @@ def test_a_successor_ends_it_and_the_kill_does_not_blame_the_app():
     bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=(make_reason(Code.LEASE_KILL, "pi2 has it"),)))
     bench.run(3_000)
     [event] = bench.told(EventKind.SERVICE_KILLED)
-    assert event.text == "home on pi1 was killed by picluster, since pi2 has it"
+    assert event.text == "home on pi1 was killed by picluster because pi2 has it"
 
 
 @pytest.mark.parametrize(("version", "has_history"), [("0.1.0", False), ("0.5.0", False), ("0.6.0", True), ("0.10.0", True)])
@@ -139,7 +139,7 @@ def test_the_phone_hears_of_a_kill_that_no_move_explains(has_moved):
     bench.agent.services.record_check(bench.clock.ns, "home", "")
     bench.step()
     told = [event.text for event in bench.told(EventKind.SERVICE_UP) if is_incident(event.kind, event.reason)]
-    assert told == ([] if has_moved else ["home is running again. It was killed by picluster, since it was late"])
+    assert told == ([] if has_moved else ["home is running again. It was killed by picluster because it was late"])
 
 
 def test_a_paused_service_that_gets_another_address_is_ended():

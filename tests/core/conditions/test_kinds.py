@@ -135,7 +135,7 @@ KINDS = {
         (cluster(successors=()), WARNING, HEALTHY, "web cannot fail over: no other candidate is ready")
     ],
     ConditionKind.SUCCESSOR_DOUBTED: [
-        (cluster(once(pi2=(STOPPED, Code.CARD_DAMAGED))), WARNING, HEALTHY, "on its card, which picluster up mends"),
+        (cluster(once(pi2=(STOPPED, Code.CARD_DAMAGED))), WARNING, HEALTHY, "on its card, and picluster up can repair it"),
         (cluster(once(pi2=(STOPPED, Code.UNREACHABLE))), WARNING, HEALTHY, "For details: picluster doctor"),
     ],
     ConditionKind.SUCCESSOR_MEMORY: [

@@ -84,7 +84,9 @@ def test_a_folder_takes_its_files_to_another_volume_and_what_was_set_aside_comes
         stage.world.plug(waiting)
         stage.world.wait_for_ssh(waiting)
         owner.asks(f"up --yes --limit {waiting}")
-        stage.until(lambda: "not tried on its data" in owner.asks("services"), "the new card refuses its version", 90.0)
+        stage.until(
+            lambda: "not been tested with its data" in owner.asks("services"), "the new card refuses its version", 90.0
+        )
         stage.world.cut(holder)
         owner.until_status_names("services accept album")
         owner.types("services accept album")
@@ -110,7 +112,7 @@ def test_a_service_waits_for_its_folder_until_the_owner_gives_that_up(stage):
         stage.world.wait_for_ssh("pi1")
         said = owner.asks("up --yes", 1)
         assert "diary waits on pi1 because its data is missing from /srv/diary" in said
-        assert "its data is not in its folder" in owner.asks("services", 1)
+        assert "its data is missing from its folder" in owner.asks("services", 1)
         starts = stage.pi("pi1").run("journalctl", "--unit=diary", "--grep=does not start", "--quiet").splitlines()
         assert 0 < len(starts) < 20, "a refusal is not tried again at once"
         assert "no copy or backup of its data is left" in owner.types("recover", 1)

@@ -107,7 +107,7 @@ def moves_with_all_data_if_its_agent_stays_away(album):
 
     def is_told():
         events = " ".join(album.owner.asks("events --since 1m").split())
-        return f"album on {holder} was killed by picluster, since another node took over" in events
+        return f"album on {holder} was killed by picluster because another node took over" in events
 
     album.stage.until(is_told, "the cause of the kill", 60.0)
 

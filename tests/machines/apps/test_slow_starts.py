@@ -84,7 +84,9 @@ def test_a_start_may_wait_for_another_unit_and_has_its_quota_only_while_it_runs(
         assert read_quota(holder) == "500ms"
         stage.pi(other).run("sh", "-c", ORDER_AFTER_A_SLEEPER)
         with stage.begun("move", "app0", "--to", other) as command:
-            stage.until(lambda: "waits for another unit" in stage.picluster("ps", code=None).text, "ps names the wait", 60.0)
+            stage.until(
+                lambda: "waiting for another unit" in stage.picluster("ps", code=None).text, "ps names the wait", 60.0
+            )
             assert command.wait(120) == 0
         apps.settle()
         assert {view["well"] for view in json.loads(stage.picluster("ps", "--json", code=None).text)} == {True}

@@ -155,7 +155,7 @@ def test_an_app_leaves_a_damaged_card_unless_that_is_the_last_one(stage):
         house.until_served()
         assert house.holder() == other
         stage.until(lambda: "its image is damaged on its card" in house.owner.asks("ps"), "ps names the damage", 60.0)
-        assert "which picluster up mends" in " ".join(house.owner.asks("doctor").split())
+        assert "picluster up can repair it" in " ".join(house.owner.asks("doctor").split())
         house.owner.asks(UP, 0)
         house.settle()
 

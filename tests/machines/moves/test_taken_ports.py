@@ -83,5 +83,5 @@ def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
         _, said = finished(stage, "drill", "wiki", "--yes", "--force")
         print(said)
         assert re.search(r"wiki\S* was down for", said), said
-        assert "its ports are left to another program" in refusal
+        assert "its ports are used by another program" in refusal
         assert "✗" not in listing

@@ -56,7 +56,7 @@ def a_closed_pi_is_a_doubted_successor(home):
     until_said(home, "doctor", "clients would be unable to reach wiki on pi1")
     home.run("pi3", NO_FORWARDING)
     until_said(home, "ps wiki", "takes over, but may fail")
-    until_said(home, "ps wiki", "a firewall keeps clients")
+    until_said(home, "ps wiki", "a firewall blocks access")
     home.run("pi3", "nft delete table inet own")
     until_said(home, "ps wiki", "pi3 takes over")
 
@@ -67,13 +67,13 @@ def an_app_that_nobody_reaches_moves(home):
     until_wiki_answers(home)
     print(f"== the app has moved in {time.monotonic() - began_s:.0f} s", flush=True)
     assert home.find_holder("wiki") == "pi3"
-    until_said(home, "events", "a firewall keeps clients")
+    until_said(home, "events", "a firewall blocks access")
 
 
 def the_last_pi_has_no_check_mark(home):
     home.run("pi3", NO_FORWARDING)
     said = until_said(home, "ps wiki", "unhealthy on pi")
-    assert "a firewall keeps clients from its port" in " ".join(said.split())
+    assert "a firewall blocks access to its port" in " ".join(said.split())
     assert "✓ wiki" not in said
     for name in ("pi1", "pi2", "pi3"):
         home.run(name, "nft delete table inet own")

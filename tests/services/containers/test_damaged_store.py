@@ -164,7 +164,7 @@ def test_odd_layers_raise_no_alarm_and_one_wrong_byte_does(tmp_path):
             file.write(b"y")
         assert verify(pi) == [f"{LINKS}/odd"]
         [reason] = parse_reasons(pi.node.read_text(note_path(DAMAGE_NOTE)))
-        assert (str(reason), reason.value(1)) == ("its image is damaged on its card, which picluster up mends", "odd")
+        assert (str(reason), reason.value(1)) == ("its image is damaged on its card, and picluster up can repair it", "odd")
 
 
 def test_an_image_of_the_owner_with_the_damaged_layer_is_named_and_nothing_is_removed():

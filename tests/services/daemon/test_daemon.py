@@ -303,9 +303,9 @@ def test_a_start_in_the_queue_of_systemd_is_no_crash(board):
     board.starts_end_in("inactive")
     board.details["Job"] = "41"
     assert board.holds(HOME, 120) == 1
-    assert board.report() == (ServiceState.STARTING, "its start waits for another unit, which systemctl list-jobs names")
+    assert board.report() == (ServiceState.STARTING, "it is waiting for another unit (see systemctl list-jobs)")
     board.holds(HOME, 15)
-    assert board.report() == (ServiceState.FAILED, "its start waits for another unit, which systemctl list-jobs names")
+    assert board.report() == (ServiceState.FAILED, "it is waiting for another unit (see systemctl list-jobs)")
 
 
 def test_a_start_has_not_failed_while_a_busy_systemd_owes_its_answer(board):

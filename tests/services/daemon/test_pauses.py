@@ -97,7 +97,7 @@ def test_every_other_end_is_a_kill_with_its_cause(board, end, cause):
     board.hears()
     assert board.done == ["freeze", "kill"]
     notes = {report.note for answer in board.said for report in getattr(answer, "reports", ())}
-    assert f"killed by picluster, since {cause.value}" in notes
+    assert f"killed by picluster because {cause.value}" in notes
 
 
 def test_it_is_killed_at_once_where_the_kernel_cannot_freeze(board):

@@ -63,7 +63,10 @@ def test_a_start_that_hangs_in_a_share_names_it_within_seconds(tmp_path):
         board.holds(TASK, 2)
         assert board.report() == (ServiceState.STARTING, "")
         board.holds(TASK, 3)
-        assert board.report() == (ServiceState.STARTING, f"it waits for the share {tmp_path}, whose server does not answer")
+        assert board.report() == (
+            ServiceState.STARTING,
+            f"it is waiting for the share {tmp_path}, whose server is not responding",
+        )
     board.holds(TASK, 2)
     assert board.report() == (ServiceState.STARTING, "")
 
@@ -76,7 +79,7 @@ def test_a_running_service_names_a_silent_share_and_keeps_running(tmp_path):
     board.holds(TASK, 3)
     silent.add("/nas")
     assert board.holds(TASK, 5) == 0
-    assert board.report() == (ServiceState.RUNNING, "the server of the share /nas does not answer")
+    assert board.report() == (ServiceState.RUNNING, "the server for the share /nas is not responding")
     silent.clear()
     board.holds(TASK, 5)
     assert board.report() == (ServiceState.RUNNING, "")

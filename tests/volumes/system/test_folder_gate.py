@@ -144,5 +144,5 @@ def test_the_replicator_admits_only_the_folder_that_has_had_the_data(pi):
     admit_folders(pi.node(), "diary", [f"diary={PATH}"])
     assert not pi.node().locate(note).exists()
     shutil.rmtree(pi.node().locate(PATH))
-    with pytest.raises(VolumeError, match="its data is not in its folder"):
+    with pytest.raises(VolumeError, match="its data is missing from its folder"):
         admit_folders(pi.node(), "diary", [f"diary={PATH}"])
