@@ -122,7 +122,7 @@ def _describe_disk_usage(pool: NodePool, inventory: Inventory, volume: Volume, *
             descriptions.append(f"{format_size(outcome.value)} on the disk {volume.disk_on(node.name)} of {node.name}")
         elif require_disks:
             raise PiclusterError(
-                f"nothing was deleted, since all copies must be deleted together. {node.name}: {outcome.failure}"
+                f"nothing was deleted because all copies must be deleted together. {node.name}: {outcome.failure}"
             )
         else:
             descriptions.append(f"unknown on {node.name} ({outcome.failure})")

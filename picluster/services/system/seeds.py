@@ -179,7 +179,7 @@ def main(note: str, volume: str, path: str, first_piece: str) -> int:
     try:
         fcntl.flock(os.open(volume, os.O_RDONLY), fcntl.LOCK_EX)  # several containers may have it
         if not apply_seed(Path(volume), path, b"".join(piece.read_bytes() for piece in pieces)):
-            print(line := f"your edit of {path} is not used, since the app has written its own files to {volume}/{path}")
+            print(line := f"your edit of {path} is not used because the app has written its own files to {volume}/{path}")
             Path(note).parent.mkdir(parents=True, exist_ok=True)
             with Path(note).open("a", encoding="utf-8") as file:
                 print(line, file=file)
