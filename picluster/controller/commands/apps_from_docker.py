@@ -89,8 +89,8 @@ class ArrivingApps:
         """Move the waiting apps from Docker to the Pis, group by group, and return the updated report.
 
         Once the moved apps answer again, `install` applies the inventory and waits for their first rehearsals. It gets their
-        names, and is not called if none has moved. `architectures` maps each node to its processor, against which the apps'
-        images are checked.
+        names and those of the report's new apps, and is not called if none has moved. `architectures` maps each node to its
+        CPU architecture, against which the apps' images are checked.
         """
         began_s = self._session.pool.working_s()
         with self._pause_display():
@@ -99,7 +99,7 @@ class ArrivingApps:
                 self._attempt_move(names, partial(move_in, architectures=architectures, question=question))
         if self._moved:
             try:
-                final_report = install(list(self._moved))
+                final_report = install([*report.new_apps, *self._moved])
             except PiclusterError as error:
                 final_report = replace(
                     report, troubles=(*report.troubles, f"the Pis did not receive the new inventory: {error}")
@@ -108,6 +108,7 @@ class ArrivingApps:
                 report,
                 standing=final_report.standing,
                 takeovers=final_report.takeovers,
+                new_apps=final_report.new_apps,
                 tried=final_report.tried,
                 untried=final_report.untried,
                 warnings=final_report.warnings,

@@ -69,6 +69,8 @@ class Report:
     """Lines about what the owner has to change for old addresses."""
     floated: tuple[str, ...] = ()
     """Lines about the old addresses that float now."""
+    new_apps: tuple[str, ...] = ()
+    """The apps whose first rehearsal was awaited. A later step of the same run reports on them again."""
     tried: tuple[AppRow, ...] = ()
     """The new apps whose successors have passed a rehearsal."""
     untried: tuple[str, ...] = ()

@@ -476,7 +476,7 @@ class ClusterProvisioner:
             report = self._verification.await_takeovers(report, new)
         if survey.covers("agent"):  # otherwise the nodes may not know of new LEDs or a new button
             report = self._verification.check_companions(report)
-        return replace(report, troubles=(*report.troubles, *marking_errors))
+        return replace(report, new_apps=tuple(new), troubles=(*report.troubles, *marking_errors))
 
     def _node_named(self, name: str) -> Node:
         """Return the inventory's node with this name."""

@@ -65,3 +65,13 @@ def test_an_interrupted_group_is_not_finished_in_part(tmp_path):
     marks = tuple(AppMark(app, AppPlace.UNPROVED_HERE, "me@127.0.0.9", 1) for app in ("news", "wiki"))
     report = report_on(path, Holdings(read_inventory(path), marks=marks), answer, ["news"])
     assert "news and wiki must finish migrating together" in report
+
+
+def test_a_new_app_is_still_reported_after_another_has_migrated(tmp_path):
+    path = Desk(tmp_path).path
+    pool = SimpleNamespace(working_s=lambda: 0.0, prompts=SimpleNamespace())
+    session = Session(path, read_inventory(path), None, pool, QuietWatcher(()))
+    apps = ArrivingApps(session, None, (), Consent(yes=True, accepts_differences=False))
+    apps._moved["news"] = "me@127.0.0.9"
+    report = apps.move_in(Report((), 0.0, new_apps=("wiki",)), {}, lambda new: Report((), 0.0, new_apps=tuple(new)))
+    assert report.new_apps == ("wiki", "news")

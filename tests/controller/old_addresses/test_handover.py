@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.controller.old_addresses.commands import handover
+from picluster.controller.old_addresses.commands import after_moves, handover
 from picluster.controller.plan.report import Report
 from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory
@@ -109,3 +109,10 @@ def test_a_port_that_has_fallen_silent_is_no_success(world):
     world.answers_after = False
     report = world.begin().take_from_node(world.inventory.node("pi1"))
     assert (report.updates, report.troubles) == ((), (f"port 22 of {OLD} is not reachable from this machine",))
+
+
+def test_a_warning_about_a_new_app_outlasts_the_float(world):
+    world.working_s = lambda: 0.0
+    world.up_run.apply_after_moves = lambda new: Report((), 0.0, untried=tuple(f"! {app}: not tried" for app in new))
+    report = after_moves.float_old_addresses(world, world.up_run, Report((), 0.0, new_apps=("listener",)))
+    assert (len(report.floated), report.untried) == (1, ("! listener: not tried",))

@@ -30,7 +30,7 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             continue
         began_s = session.pool.working_s()
         try:
-            last = Handover(session, up_run).take_from_node(node, {*report.moved, *(row.app for row in report.tried)})
+            last = Handover(session, up_run).take_from_node(node, report.new_apps)
         except PiclusterError as error:
             way_out = f"To skip this, delete new_address in [nodes.{node.name}]"
             report = replace(report, troubles=(*report.troubles, f"{node.address} is not floating: {error}\n{way_out}"))
