@@ -115,9 +115,12 @@ def list_own_addresses(stage):
     return stage.pi(OLD_PI).run("ip", "-4", "-brief", "address", "show", "dev", "eth0").split()[2:]
 
 
-def move_in(stage, device):
+def move_in(stage, device, edit=None):
     host_key = stage.host_key_at(OLD_ADDRESS)
     assert f"Let {OLD_ADDRESS} float" in type_command(stage, f"services add --from {OLD_PI}")
+    if edit:
+        inventory = stage.desk / "home.toml"
+        inventory.write_text(edit(inventory.read_text()))
     device.watch_dns_server(read_keys(stage)["apps"]["dns"]["address"])
     with device.living_through("the move", added_s=HANDOVER_S):
         report = type_command(stage, "up")

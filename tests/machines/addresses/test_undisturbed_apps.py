@@ -1,5 +1,7 @@
 """A move, a float and later edits stop only the apps that their plans name."""
 
+import re
+
 from picluster.agent.clients.agents import holder_of
 from tests.docker_home.docker_pi import OLD_PI
 from tests.docker_home.files import OLD_ADDRESS, SERVE
@@ -110,10 +112,14 @@ def edit_beside_the_proxy(stage):
     apply()
 
 
+def put_listener_on_old_pi(text):
+    return re.sub(r"(?s)(\[apps\.listener\].*?nodes = )\[.*?\]", rf'\1["{OLD_PI}", "pi2"]', text, count=1)
+
+
 def move_in(stage, device, dns_page):
     home.live_with_docker(stage, build_home(dns_page))
     device.await_all(60.0)
-    return home.move_in(stage, device)
+    return home.move_in(stage, device, put_listener_on_old_pi)
 
 
 @fresh(3, powered=False, world_type=home.WorldWithDhcp, most_s=2_400.0)
@@ -122,6 +128,7 @@ def test_a_dns_server_moves_alone_and_later_changes_leave_other_apps_running(sta
         report = move_in(stage, device, f"{OLD_ADDRESS}:8081")
         assert "No other app is stopped" in report.partition("Migrate dns?")[0]
         assert [app for app in ("dns", "caddy", "notes") if f"✓ {app} migrated" not in report] == []
+        assert "! listener: " in report, "it exits without a network, so it cannot be rehearsed"
         change_the_address_under_a_listener(stage)
         edit_beside_the_proxy(stage)
 
