@@ -78,10 +78,12 @@ class HandoverTriggers:
                 f"{self._member.me.node} does not hold {address}"
                 + (f"; {holder} does, so run the command there" if holder else "")
             )
-        eligible_nodes = ranking.list_eligible_candidates(candidacy.floating, self._member.peers)
-        if to not in eligible_nodes:
+        if to == self._member.me.node:
+            raise ValueError(f"{to} already holds {address}")
+        if reason := ranking.explain_ineligibility(candidacy.floating, self._member.peers, to):
+            eligible_nodes = ranking.list_eligible_candidates(candidacy.floating, self._member.peers)
             homes = ", ".join(filter(candidacy.floating.is_home, eligible_nodes))
-            raise ValueError(f"{to} cannot hold {address} now; nodes that can: {homes or 'none'}")
+            raise ValueError(f"{to} cannot hold {address} now, because it {reason}; nodes that can: {homes or 'none'}")
         candidacy.leaving.hand_over(now_ns, Cause.MOVED, to)
 
     def hand_over_to_best(self, now_ns: int, address: str, successors: Collection[str]) -> None:

@@ -25,6 +25,17 @@ def list_eligible_candidates(
     ]
 
 
+def explain_ineligibility(floating: FloatingAddress, peers: Mapping[str, PeerView], node: str) -> str:
+    """Return why `list_eligible_candidates` omits the node, as in "is on standby"; empty if it does not."""
+    if node not in floating.candidate_names:
+        return "is not a candidate"
+    if (peer := peers.get(node)) is None:
+        return "is not responding"
+    if peer.standby:
+        return "is on standby"
+    return "" if peer.fit else "is unhealthy"
+
+
 def count_held_addresses(peers: Mapping[str, PeerView], holders_by_claims: Mapping[str, str]) -> dict[str, int]:
     """Return how many addresses each node holds. `holders_by_claims` names the holder of an address, or an empty string if
     it is vacant; that is newer than the peers' heartbeats and overrides them."""

@@ -73,8 +73,8 @@ def test_an_agent_that_restarts_is_on_standby_still() -> None:
     ("address", "to", "says"),
     [
         ("wob", "pi2", "there is no floating address 'wob'; available: web"),
-        ("web", "pi9", "pi9 cannot hold web now; nodes that can: pi2, pi3"),
-        ("web", "pi1", "pi1 cannot hold web now"),
+        ("web", "pi9", "pi9 cannot hold web now, because it is not a candidate; nodes that can: pi2, pi3"),
+        ("web", "pi1", "pi1 already holds web"),
     ],
 )
 def test_a_move_that_cannot_be_done_says_why_and_moves_nothing(address: str, to: str, says: str) -> None:
