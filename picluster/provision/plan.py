@@ -69,8 +69,8 @@ class Change:
     downgrade: bool = False
     """Whether it installs an older version of the software."""
     meaning: str = ""
-    """The consequence for users: `password login ends; log in with picluster ssh NODE`. NODE stands for the node's name.
-    Empty where there is none."""
+    """The consequence for users: `password login stops working; log in with picluster ssh NODE`. NODE stands for the node's
+    name. Empty where there is none."""
     rolls: str = ""
     """A unit that runs on several nodes and is unavailable during the change: nodes are changed one after the other."""
     unmet: str = ""

@@ -4,7 +4,7 @@
     pi5: cannot be changed: its root file system is read-only. …
     42 changes on 3 of 5 nodes: host name, agent, ssh; --diff shows each
     You will notice:
-      password login ends; log in with `picluster ssh pi1`
+      password login stops working; log in with `picluster ssh pi1`
 
 What the owner will notice comes last, so that it is on the screen with the question. `--verbose` names each change once,
 under the nodes that get it for the same reason. `--diff` also shows each diff once, with the names of its nodes.

@@ -75,7 +75,7 @@ class HostName:
         if reason:
             diff = build_unified_diff("/etc/hostname", _file_content_of(facts, "/etc/hostname"), f"{self.name}\n".encode())
             old_name = facts.host_name
-            meaning = f"the node's name replaces the host name {old_name}, so {old_name}.local will no longer resolve"
+            meaning = f"the node's name replaces the host name {old_name}, so {old_name}.local stops resolving"
             step = steps.SetHostName(self.name)
             yield Change(self.part, "host name", reason, (step,), diff, meaning="" if old_name == self.name else meaning)
 

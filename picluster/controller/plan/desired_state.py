@@ -143,9 +143,7 @@ def _list_sshd_resources(context: NodeContext) -> Iterator[Resource]:
     root_login = "prohibit-password" if context.node.access.user == "root" else "no"
     text = f"{SSH_LOGIN}PermitRootLogin {root_login}\n{SSH_KEEPALIVE}"
     include = LineInFile("ssh", SSHD_CONFIG, SSH_INCLUDE, at_top=True)
-    drop_in = build_managed_file(
-        "ssh", SSH_DROP_IN, text, "password login will be disabled; log in with `picluster ssh NODE`"
-    )
+    drop_in = build_managed_file("ssh", SSH_DROP_IN, text, "password login stops working; log in with `picluster ssh NODE`")
     yield include
     yield drop_in
     # With socket activation, sshd reads its files for each connection, and needs no reload.

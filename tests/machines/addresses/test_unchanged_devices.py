@@ -128,7 +128,7 @@ def move_in(stage, device, edit=None):
     assert "Or replace it" not in report
     assert [
         text
-        for text in ("pi1: password login will be disabled", "raspberrypi.local will no longer")
+        for text in ("pi1: password login stops working", "raspberrypi.local stops resolving")
         if text not in report.rpartition("now floats")[2]
     ] == []
     assert f"{OLD_ADDRESS}/24" not in list_own_addresses(stage)
