@@ -19,6 +19,9 @@ DOWNLOAD_FOLDER = ".picluster-restore"
 """The folder in which an older version is put together: beside a volume or in it, on the same file system."""
 REHEARSAL_DIRECTORY = f"{CACHE}/rehearsal"
 """The directory with restored data for a second copy of a service."""
+LAYER_REHEARSAL_DIRECTORY = "/var/lib/containers/picluster-restored"
+"""The same for data with a container's layer. That is the upper directory of an overlay, which a root file system on NFS or
+in an overlay cannot hold. Podman's file system can."""
 SERVICE = "picluster-backup.service"
 TIMER = "picluster-backup.timer"
 

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 from picluster.backup.commands.chosen_places import PlaceOptions, open_chosen_repositories, request_listings
 from picluster.backup.commands.chosen_services import filter_backed_up_names, resolve_backup_services
 from picluster.backup.commands.chosen_version import list_service_versions
-from picluster.backup.places import REHEARSAL_DIRECTORY, list_backed_up_services
+from picluster.backup.places import LAYER_REHEARSAL_DIRECTORY, REHEARSAL_DIRECTORY, list_backed_up_services
 from picluster.backup.record_correction import list_and_correct_records
 from picluster.backup.requests import BackUp, BackupListing, BackupReport, read_backup_listing
 from picluster.backup.versions import ALSO_SUFFIX, Record, Version, merge_backup_records
@@ -156,7 +156,8 @@ def run_nightly_maintenance(node: NodeBackups) -> bool:
     """
     from picluster.backup.commands.on_node import print_notice  # noqa: PLC0415  as above
 
-    node.data.remove(REHEARSAL_DIRECTORY)  # of a rehearsal that was interrupted
+    for directory in (REHEARSAL_DIRECTORY, LAYER_REHEARSAL_DIRECTORY):  # of a rehearsal that was interrupted
+        node.data.remove(directory)
     for service in list_backed_up_services(node.place.inventory, node.name):
         with suppress(BackupError), node.data.lock_volumes(service):
             node.restoring.discard_downloads(service.volumes, in_use=True)  # of a restore that was interrupted

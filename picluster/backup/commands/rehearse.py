@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from picluster.backup.commands.chosen_version import VersionChoice, VersionOptions, choose_node_and_version, select_version
-from picluster.backup.places import REHEARSAL_DIRECTORY, list_backup_group
+from picluster.backup.places import LAYER_REHEARSAL_DIRECTORY, REHEARSAL_DIRECTORY, list_backup_group
 from picluster.backup.requests import RehearseRestore
 from picluster.core.console.command import Command
 from picluster.core.model.serialization import Plain
@@ -121,16 +121,18 @@ def try_restored_copy(node: NodeBackups, service: Service, version: Version) -> 
         return f"a restore would be refused: {error}", 0.0
     if any(volume.path not in targets for volume in service.volumes):
         raise BackupError(f"this version predates a change to the volumes of {service.app_name}. Run picluster backup first")
+    has_layer = any(part.container and part.container.layer for part in group)
+    place = LAYER_REHEARSAL_DIRECTORY if has_layer else REHEARSAL_DIRECTORY
     try:
         print_progress(f"restoring {service.app_name}")
-        node.restoring.extract(version, directory := node.data.recreate_directory(REHEARSAL_DIRECTORY))
+        node.restoring.extract(version, directory := node.data.recreate_directory(place))
         print_progress(f"starting a second copy of {' and '.join(part.name for part in startable_parts)}")
         with reserve_rehearsal_slot() as reserved_stage:
             watch_s = 0 if all(part.check for part in startable_parts) else STEADY_S
             ending = SecondCopy(reserved_stage, inventory, startable_parts, directory).start_once(watch_s, print_progress)
         return ending.reason and f"{ending.reason}: {'; '.join(ending.lines[-3:])}".removesuffix(": "), ending.ready_s
     finally:
-        node.data.remove(REHEARSAL_DIRECTORY)
+        node.data.remove(place)
 
 
 COMMAND = Command(VersionOptions, run)
