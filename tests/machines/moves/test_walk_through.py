@@ -61,6 +61,8 @@ def test_the_page_leads_from_one_docker_pi_to_a_tested_backup(stage):
     with home.serving_nas(stage), logs_after_a_failure(stage):
         home.live_with_docker(stage, house)
         missing = follow_section(stage, moving_in)
+        for name in stage.world.powered if missing else ():  # they tell why a replica was behind
+            print(name, stage.pi(name).run("journalctl", "--unit=picluster-volumes"), flush=True)
         house.write(OLD_ADDRESS, "summer")
         copied_s = time.monotonic() + home.KEEP_S
         stage.until(lambda: time.monotonic() > copied_s, "the last words are copied", 2 * home.KEEP_S)
