@@ -11,6 +11,11 @@ def closing_note_name(volume: str) -> str:
     return f"{volume}.closing"
 
 
+def confirmed_note_name(volume: str) -> str:
+    """Return the name of the note in which a replicator that ends tells the next one how recent each replica is."""
+    return f"{volume}.confirmed"
+
+
 def fault_note_name(volume: str) -> str:
     """Return the name of the note that says why this node's storage should not be used for the volume, although its copy may
     be current."""

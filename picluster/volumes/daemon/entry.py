@@ -401,6 +401,7 @@ def build_local_node(
         running_at_address=lambda volume: list(filter(processes.pids, get_assignment().services_at_address.get(volume, ()))),
         is_awaited=lambda volume: read_note(opening_note_name(volume)) is not None,
         has_initial_data=lambda volume: Path(volume.path).exists() and any(Path(volume.path).iterdir()),
+        read_note=read_note,
     )
 
 

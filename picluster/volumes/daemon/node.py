@@ -306,6 +306,8 @@ class LocalNode:
     """Whether the start of a service waits for a volume."""
     has_initial_data: Callable[[Volume], bool] = lambda _volume: True
     """Whether the directory at a volume's path has files. Raises OSError."""
+    read_note: Callable[[str], str | None] = lambda _name: None
+    """Returns what `write_note` has written since the boot, even in an earlier replicator."""
     scheduler: Scheduler = field(default_factory=Scheduler)
 
     def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None]) -> None:

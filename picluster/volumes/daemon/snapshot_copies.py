@@ -21,6 +21,7 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
+from picluster.volumes.daemon.confirmed_times import read_confirmed_times, write_confirmed_times
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
@@ -107,6 +108,7 @@ class SnapshotCopies:
             complete_nodes = last_sender.list_complete_peers() if last_sender else (record.writer,)
             if last_sender is not None and last_sender.reopen():
                 return f"turn {record.turn}, {self._mount(volume, last_sender)}"
+            inherited_times = read_confirmed_times(node, volume, record)
             record = replace(
                 record, identity=record.identity or local_holding.lineage.identity or self._checks.get_peer_identity(volume)
             )
@@ -117,9 +119,8 @@ class SnapshotCopies:
             self._checks.trust(volume)
             self._last_changes.settle(volume)
             self._senders[name] = sender
-            sender.start(
-                set(complete_nodes) & set(record.current), lambda state: self._handle_lease_loss(volume, sender, state)
-            )
+            sender.assume_confirmed(inherited_times | dict.fromkeys(complete_nodes, node.now_ns()))
+            sender.start(lambda state: self._handle_lease_loss(volume, sender, state))
         return f"turn {writer.turn}, {data_description}"
 
     def _apply_spool(self, volume: Volume) -> None:
@@ -574,4 +575,6 @@ class SnapshotCopies:
 
     def release(self, volume: Volume) -> None:
         """Unmount the volume's file system when the replicator ends, unless a service uses it. Raises VolumeError."""
+        if (sender := self._senders.get(volume.name)) is not None and sender.is_open:
+            write_confirmed_times(self._node, volume, sender.writer.turn, sender.list_confirmed_times())
         self._node.files.release(volume)

@@ -6,7 +6,7 @@ so that no transfer can delay that.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
@@ -50,14 +50,19 @@ class Sender:
         self._rounds = SnapshotRounds(node, volume, writer, self._turn, self.opened_ns)
         self._current_copies = CurrentCopies(node, record, volume, writer, self._turn)
 
-    def start(self, complete_nodes: Iterable[str], on_lease_end: Callable[[LeaseState], None]) -> None:
-        """Start the tasks that watch the lease, write the record and send snapshots.
+    def assume_confirmed(self, times_ns: Mapping[str, int]) -> None:
+        """Take it that each of these nodes has everything that was written until its time, if the record lists it as
+        current. Other copies are of unknown age until their first round. Call this before `start`."""
+        for peer in self._turn.copies.keys() & times_ns.keys() & set(self.writer.current):
+            self._turn.copies[peer].confirmed_ns = times_ns[peer]
 
-        `complete_nodes` have all data. Other copies are of unknown age until their first round. `on_lease_end` is called
-        when the lease is late, and when it has ended.
-        """
-        for peer in self._turn.copies.keys() & set(complete_nodes):
-            self._turn.copies[peer].confirmed_ns = self._node.now_ns()
+    def list_confirmed_times(self) -> dict[str, int]:
+        """Return until when each peer has everything, for those of which that is known."""
+        return {peer: copy.confirmed_ns for peer, copy in self._turn.copies.items() if copy.confirmed_ns != NEVER_NS}
+
+    def start(self, on_lease_end: Callable[[LeaseState], None]) -> None:
+        """Start the tasks that watch the lease, write the record and send snapshots. `on_lease_end` is called when the lease
+        is late, and when it has ended."""
         self._turn.add_task(partial(self._watch_lease_and_record, on_lease_end), is_urgent=True)
         self._rounds.start()
 

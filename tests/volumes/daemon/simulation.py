@@ -36,9 +36,8 @@ class Breach(AssertionError):  # noqa: N818  as in the simulation of failover
 class SteppedSender(Sender):
     """The world does the work of its threads."""
 
-    def start(self, complete, _on_lease_end):
-        for peer in self._turn.copies.keys() & set(complete):
-            self._turn.copies[peer].confirmed_ns = self._node.now_ns()
+    def start(self, _on_lease_end):
+        pass
 
     def send(self, peer):
         self._turn.copies[peer].started_ns = self._node.now_ns()
@@ -75,6 +74,7 @@ class World:
         self.volume = Volume("diary", "/srv/diary", self.voters[: self.chance.choice((2, 2, 3))], KEEP_S)
         self.disks = {name: Disk() for name in self.voters}
         self.records = {name: Records() for name in self.voters}
+        self.notes = {name: {} for name in self.voters}
         self.copies, self.majorities, self.up = {}, {}, set()
         self.first_copies, self.is_address_shared = {}, seed % 2 == 1
         self.holder = self.stalled = ""
@@ -114,9 +114,12 @@ class World:
             partial(self.call, name),
             lambda _volume: self.now_ns + 1 if self.holder == name else 0,
             lambda: self.now_ns,
-            *[lambda *_arguments: None] * 4,
+            lambda _text: None,
+            self.notes[name].__setitem__,
+            *[lambda *_arguments: None] * 2,
             running_at_address=lambda _volume: ["proxy"] if self.is_address_shared and self.holder == name else [],
             has_initial_data=lambda _volume: False,
+            read_note=self.notes[name].get,
         )
         self.majorities[name] = self.record_kind(node)
         self.majorities[name].ask = partial(self.ask_voters, name)
@@ -126,6 +129,7 @@ class World:
 
     def cut(self, name):
         self.up.discard(name)
+        self.notes[name].clear()
         if name == self.holder or not self.has_majority():
             self.end_lease()
 
