@@ -32,6 +32,7 @@ COVERED = {
     "apps/test_writers_in_a_pause": "services/system services/files services/timers services/card backup/system",
     "apps/test_slow_starts": "services/rules services/daemon",
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
+    "apps/test_replicator_restart": "volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
     "apps/test_small_edits": "controller/plan services/updates volumes/daemon",
     "apps/test_updates_of_an_app": "services/updates apps/compose backup",
