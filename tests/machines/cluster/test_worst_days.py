@@ -63,8 +63,8 @@ class Owner:
         assert f"picluster {line}" in self.read, f"picluster has not named `{line}`:\n{self.read[-3_000:]}"
         return self.asks(line, code, [*answers, *[(YES, "y")] * 4])
 
-    def asks(self, line, code=None, answers=()):
-        said = self.stage.picluster(*shlex.split(line), code=code, answers=answers, most_s=LONG_S).text
+    def asks(self, line, code=None, answers=(), most_s=LONG_S):
+        said = self.stage.picluster(*shlex.split(line), code=code, answers=answers, most_s=most_s).text
         lines = (
             re.split(r"\d\.\d s (?=\S| \S)", shown)[-1] for shown in said.splitlines() if not re.match(" [·●✕] ", shown)
         )

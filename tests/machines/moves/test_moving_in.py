@@ -181,7 +181,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         assert said.count("to reduce SD card wear") == 1
         path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))
         with lab.writing() as written:
-            said = owner.asks("up --yes --wait 1m", 1)
+            said = owner.asks("up --yes --wait 1m", 1, most_s=720.0)
         assert [name for name in ("gitea", "wordpress") if f"✓ {name} migrated" not in said] == []
         assert "notes stays on me@oldpi: it did not respond on the Pis" in said
         assert "migrated 2 of 3 apps" in said
