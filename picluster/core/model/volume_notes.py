@@ -12,7 +12,10 @@ def closing_note_name(volume: str) -> str:
 
 
 def confirmed_note_name(volume: str) -> str:
-    """Return the name of the note in which a replicator that ends tells the next one how recent each replica is."""
+    """Return the name of the note in which a replicator that ends tells the next one how recent each replica is.
+
+    Its text is `TURN NODE=NS NODE=NS`, with times of CLOCK_BOOTTIME.
+    """
     return f"{volume}.confirmed"
 
 

@@ -346,12 +346,11 @@ def build_local_node(
 
     def send(node: str, request: messages.Request[messages.AnswerKind], pieces: Iterable[bytes] = ()) -> messages.AnswerKind:
         """Send a request and its data to another node's replicator, and return the decoded answer. Raises VolumeError."""
-        answer_s = ANSWER_TIMEOUTS_S.get(type(request), ANSWER_S)
         # A lease may have ended because the agent stands still. All other requests ask it where the node is now.
         is_after_lease = isinstance(request, REQUESTS_AFTER_LEASE) and read_lease_end_ns(request.volume) <= clock.now_ns()
         endpoint = endpoints.find_last_known(node) if is_after_lease else endpoints.find(node)
         try:
-            answer = call(endpoint, key, messages.encode(request), pieces, answer_s, node=node)
+            answer = call(endpoint, key, messages.encode(request), pieces, _get_answer_timeout_s(request), node=node)
         except VolumeError:
             endpoints.note_call(node, endpoint, has_answered=False)
             raise
@@ -403,6 +402,10 @@ def build_local_node(
         has_initial_data=lambda volume: Path(volume.path).exists() and any(Path(volume.path).iterdir()),
         read_note=read_note,
     )
+
+
+def _get_answer_timeout_s(request: messages.Request[messages.AnswerKind]) -> float:
+    return ANSWER_TIMEOUTS_S.get(type(request), ANSWER_S)
 
 
 def build_agent_reports(place: NodeSettings) -> AgentReports:

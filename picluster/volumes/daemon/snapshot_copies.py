@@ -21,13 +21,12 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
-from picluster.volumes.daemon.confirmed_times import read_confirmed_times, write_confirmed_times
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.pause_notes import PauseNotes
-from picluster.volumes.daemon.snapshot_sender import Sender
+from picluster.volumes.daemon.snapshot_sender import Sender, read_confirmed_times
 from picluster.volumes.daemon.volume_lease import LeaseState
 from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_same_identity
 from picluster.volumes.rules.messages import (
@@ -576,5 +575,5 @@ class SnapshotCopies:
     def release(self, volume: Volume) -> None:
         """Unmount the volume's file system when the replicator ends, unless a service uses it. Raises VolumeError."""
         if (sender := self._senders.get(volume.name)) is not None and sender.is_open:
-            write_confirmed_times(self._node, volume, sender.writer.turn, sender.list_confirmed_times())
+            sender.write_confirmed_times()
         self._node.files.release(volume)

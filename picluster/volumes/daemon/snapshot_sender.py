@@ -6,13 +6,14 @@ so that no transfer can delay that.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.model.volume_notes import closing_note_name
+from picluster.core.model.volume_notes import closing_note_name, confirmed_note_name
 from picluster.core.texts.volume_status import describe_sending
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.current_copies import CurrentCopies
@@ -23,7 +24,7 @@ from picluster.volumes.daemon.snapshot_rounds import LITTLE_BYTES, SnapshotRound
 from picluster.volumes.daemon.turn_state import NEVER_NS, STALL_S, TurnState
 from picluster.volumes.daemon.volume_lease import LeaseState, VolumeLease
 from picluster.volumes.rules.progress import Progress
-from picluster.volumes.rules.record import RecordWriter
+from picluster.volumes.rules.record import Record, RecordWriter
 
 WATCH_S = 0.5
 LATE_WATCH_S = 0.2
@@ -51,14 +52,20 @@ class Sender:
         self._current_copies = CurrentCopies(node, record, volume, writer, self._turn)
 
     def assume_confirmed(self, times_ns: Mapping[str, int]) -> None:
-        """Take it that each of these nodes has everything that was written until its time, if the record lists it as
+        """Assume that each of these nodes has everything that was written until its time, if the record lists it as
         current. Other copies are of unknown age until their first round. Call this before `start`."""
         for peer in self._turn.copies.keys() & times_ns.keys() & set(self.writer.current):
             self._turn.copies[peer].confirmed_ns = times_ns[peer]
 
-    def list_confirmed_times(self) -> dict[str, int]:
-        """Return until when each peer has everything, for those of which that is known."""
-        return {peer: copy.confirmed_ns for peer, copy in self._turn.copies.items() if copy.confirmed_ns != NEVER_NS}
+    def write_confirmed_times(self) -> None:
+        """Tell the next replicator until when each peer has everything. Without that, no other node could take over from
+        the restart until the first round has ended."""
+        copies = self._turn.copies.items()
+        words = (f"{peer}={copy.confirmed_ns}" for peer, copy in copies if copy.confirmed_ns != NEVER_NS)
+        try:
+            self._node.write_note(confirmed_note_name(self._volume.name), " ".join((str(self.writer.turn), *words)))
+        except OSError as error:
+            self._node.log(f"{self._volume.name}: its replicas will count as outdated until the next transfer: {error}")
 
     def start(self, on_lease_end: Callable[[LeaseState], None]) -> None:
         """Start the tasks that watch the lease, write the record and send snapshots. `on_lease_end` is called when the lease
@@ -246,3 +253,11 @@ class Sender:
         """Write or clear the note that tells the executor that the last changes are still being sent."""
         until = str(self._node.now_ns() + NOTE_S * NS_PER_S) if is_closing else ""
         self._node.write_note(closing_note_name(self._volume.name), until)
+
+
+def read_confirmed_times(node: LocalNode, volume: Volume, record: Record) -> dict[str, int]:
+    """Return the times of `Sender.write_confirmed_times`, or none unless the volume is still mounted for that turn."""
+    turn, _, times = (node.read_note(confirmed_note_name(volume.name)) or "").partition(" ")
+    if (turn, node.name) != (str(record.turn), record.writer) or not node.files.is_mounted(volume):
+        return {}
+    return {peer: int(time_ns) for peer, time_ns in re.findall(r"(\S+)=(\d+)", times)}
