@@ -30,8 +30,8 @@ class Difference(Enum):
         "To prevent this, put a file in it",
     )
     FREE_SPACE = (
-        "a container sees the free space of its volume: the card's free space minus 1 GB, or the rest of its "
-        "configured size",
+        "a container sees the free space of its volume: the card's free space minus 1 GB, or what is left of "
+        "the volume's size",
         "Remove the app's size key, if it has one",
     )
     READ_ONLY_FILES = (
@@ -54,7 +54,10 @@ class Difference(Enum):
         "Enter its address on the devices, or set network_mode: host",
     )
     NO_IPV6 = ("a published port supports only IPv4", "For IPv6, use a site or network_mode: host")
-    SHARES = ("a volume on a file server is a share, which each Pi mounts itself", "Add it to /etc/fstab on each Pi")
+    SHARES = (
+        "a volume on a file server is treated as a share, which each Pi mounts separately",
+        "Add it to /etc/fstab on each Pi",
+    )
 
     @property
     def description(self) -> str:
