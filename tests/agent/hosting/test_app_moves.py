@@ -143,7 +143,7 @@ def fails(part, how, since_s=100, until_s=10**6, on=("pi1", "pi2"), after_s=1):
     )
 
 
-STAYS = ", so it stays"
+STAYS = ", so it is not moved again"
 
 
 @cases(
