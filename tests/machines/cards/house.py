@@ -40,7 +40,7 @@ COMPOSE = """services:
       - sh
       - -c
       - >
-        busybox grep -q works /program/* && busybox mkdir -p /www && busybox ln -s /data/note /www/note &&
+        busybox grep -q works /program/* && busybox mkdir -p /www && busybox ln -sf /data/note /www/note &&
         echo $$(cat /program/0) $$GREETING $$(cat /motto.conf) >/www/running && httpd -p 8080 -h /www && exec idle
 """
 PROGRAM_FILES = 20

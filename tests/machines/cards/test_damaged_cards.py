@@ -43,6 +43,8 @@ RECORDS = {
     "histories": r"/var/lib/picluster-(history|rehearsals|orders|logs)/.*",
     "volume-records": r"/var/lib/picluster-volumes/(?!notes\.btrfs).*",
     "copy": r"/var/lib/picluster-volumes/notes\.btrfs",
+    "applied": r"/var/lib/picluster/applied\.json",
+    "layer-marks": r"/var/lib/containers/picluster-layers/[^/]+/managed",
     "originals": r"/var/lib/picluster/(manifest\.jsonl|kept/.*)",
 }
 
@@ -119,9 +121,9 @@ def play_rounds(house, kinds):
     house.owner.asks(UP, 0)
     house.settle()
     known = "|".join((*INSTALLED.values(), *RECORDS.values()))
-    assert [
-        path for path in list_files(house, "pi2", "(?!/var/lib/systemd/).*picluster.*") if not re.fullmatch(known, path)
-    ] == []
+    ours = list_files(house, "pi2", "(?!/var/lib/systemd/).*picluster.*")
+    unknown = [path for path in ours if not re.fullmatch(known, path)]
+    assert not unknown, f"no round damages {', '.join(unknown)}"
     for number, (kind, pattern) in enumerate(kinds.items()):
         if not chosen or kind in chosen:
             play_round(house, kind, pattern, DAMAGES[(seed + number) % len(DAMAGES)], random.Random(seed))
