@@ -18,18 +18,16 @@ def list_eligible_candidates(
     """Return the address's candidates that are alive, fit, not on standby and not in `without`, in the inventory's order.
     `peers` has the state of the living nodes by name; a candidate that is not in it is left out."""
     excluded = set(without)
-    return [
-        name
-        for name in floating.candidate_names
-        if name not in excluded and (peer := peers.get(name)) is not None and peer.fit and not peer.standby
-    ]
+    return [name for name in floating.candidate_names if name not in excluded and not _find_obstacle(peers.get(name))]
 
 
 def explain_ineligibility(floating: FloatingAddress, peers: Mapping[str, PeerView], node: str) -> str:
     """Return why `list_eligible_candidates` omits the node, as in "is on standby"; empty if it does not."""
-    if node not in floating.candidate_names:
-        return "is not a candidate"
-    if (peer := peers.get(node)) is None:
+    return _find_obstacle(peers.get(node)) if node in floating.candidate_names else "is not a candidate"
+
+
+def _find_obstacle(peer: PeerView | None) -> str:
+    if peer is None:
         return "is not responding"
     if peer.standby:
         return "is on standby"
