@@ -117,7 +117,7 @@ def find_own_floating_addresses(
     still offers it. An agent adds addresses without a network."""
     own = {address.ip: link.name for link in interfaces for address in link.addresses if address.network.num_addresses > 1}
     return {
-        floating.name: f"{own[floating.address]} has the floating IP {floating.address} as its own, by DHCP or static"
+        floating.name: f"{own[floating.address]} uses the floating IP {floating.address} as its DHCP or static address"
         for floating in addresses
         if floating.address in own
     }

@@ -44,7 +44,7 @@ def find_database_files(draft: ServiceDraft, all_drafts: Collection[ServiceDraft
         if _can_get_folder(draft, target) and not _is_shared(mount, draft, all_drafts):
             draft.database_files.append(target)
         elif not can_keep_layer(draft.container, None):
-            problem = f"{target} {'looks like' if may_be_sqlite else 'is'} an SQLite database whose log is not in a volume"
+            problem = f"{target} {'looks like' if may_be_sqlite else 'is'} an SQLite database whose WAL is not in a volume"
             stack.notes.add_unsupported(path, f"{problem}. A crash loses its latest changes", ADVICE, Weight.LOSES_DATA)
 
 

@@ -243,7 +243,7 @@ class BackupJob:
         store, `arguments` further options for restic, and `number` is the version's number. If the service cannot be paused,
         nothing is stored.
         """
-        warning = "some files changed during the backup. For a database, give the service a dump (docs/guides/backup.md)"
+        warning = "some files changed during the backup. For a database, set the service's dump key (docs/guides/backup.md)"
         with self._pause_group(service) as is_paused:
             if not is_paused():
                 return warning

@@ -47,7 +47,7 @@ LIMITED = {
     "replicator": (LINUX, ON_NODES),
     "notifier": (LINUX, "`picluster notify add` installs it on the Pis"),
     "reload": (UNIX, "it must run on a node: picluster run --root -- picluster reload"),
-    "demo": (UNIX, "run it in WSL (`wsl --install`), where it needs no Pi and no network"),
+    "demo": (UNIX, "run it in WSL (`wsl --install`); it needs no Pi and no network"),
     "lab": (LINUX, "run it in a Debian virtual machine"),
     "spread": (UNIX, "run it in WSL, or use a Pi as the controller"),
 }

@@ -66,7 +66,7 @@ def format_users(hashes: Mapping[str, str]) -> str:
 
 def find_hash_problem(password_hash: str) -> str:
     """Return why HAProxy cannot check this password hash, or an empty string if it can."""
-    too_slow = "it takes too long to compute for every request"
+    too_slow = "it takes too long to compute on each request"
     if match := BCRYPT.fullmatch(password_hash):
         return too_slow if int(match[1]) > HIGHEST_COST else ""
     if match := SHA_CRYPT.fullmatch(password_hash):

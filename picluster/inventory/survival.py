@@ -159,7 +159,7 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
             else ""
         )
         has_ports = any(service.container and service.container.network.unmanaged_ports for service in services)
-        lack = "no port and no site in your network" if has_ports else "no port and no site"
+        lack = "no port and no site open to your LAN" if has_ports else "no port and no site"
         return f"has {lack}, so it is unreachable. To make it reachable, {proxy}publish a port or add a site"
     return f"may not work on these Pis: {note}" if weight is Weight.MAY_NOT_WORK else ""
 

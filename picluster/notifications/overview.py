@@ -98,5 +98,5 @@ def _judge_node(node: str, answer: Status | str, settings: Settings, running: Ma
         return Row(node, False, "its notifier has a different list of receivers. Run: picluster up")
     if unheard := [other for other in running if other != node and other not in answer.hears]:
         text = f"its notifier cannot reach {join_with_and(unheard)}, so you get duplicate messages"
-        return Row(node, False, f"{text}. Any firewall must allow UDP to the agent's port plus {PORT_STEP}")
+        return Row(node, False, f"{text}. Firewalls must allow the notifier's UDP port (agent port + {PORT_STEP})")
     return Row(node, True, "its notifier is the leader" if answer.leading else "its notifier is running")

@@ -44,7 +44,7 @@ def _find_fencing_obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]
             yield f"{name} shares its outlet with {' and '.join(sharing_nodes)}", "Give each its own outlet"
         interface = node.interface or floating.interface
         if is_wireless(interface):
-            problem = f"{name} is connected by Wi-Fi ({interface}), whose pauses look like a failed node"
+            problem = f"{name} is connected by Wi-Fi ({interface}), where a brief dropout looks like a node failure"
             yield problem, "Use Ethernet, or delete `fence`"
 
 

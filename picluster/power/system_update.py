@@ -94,7 +94,7 @@ class SystemUpdate:
             status = self._fetch_status(node)
             if updates.new_release:
                 problem = "its package sources point to a new OS release, which this command does not install"
-                raise ProvisionError(f"{problem}. Set the current release in /etc/apt/sources.list, or write a new card")
+                raise ProvisionError(f"{problem}. Set the installed release in /etc/apt/sources.list, or write a new card")
             if status and any(view.maintenance_s is not None for view in status.cluster.nodes if view.name == node.name):
                 raise ProvisionError("it is in maintenance, so its services cannot move. End it: picluster maintenance off")
             return UpdateSurvey(updates, status.cluster if status else None)

@@ -169,7 +169,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         if (host.startswith("127.") or host == "[::1]" or any(possible_door_addresses)) and port in (*HTTP_PORTS, listen):
             section.warn(
                 "to",
-                "the reverse proxy may answer there itself, which would cause a loop",
+                "this may point to the reverse proxy itself, which would cause a loop",
                 "Use the other machine's address",
             )
         return Site(name, port, None, host, sticky, listen, visitor_address, https) if host else None
@@ -264,7 +264,7 @@ def _check_published(section: Table, service: str, container: Container, number:
     published = container.network.unmanaged_ports
     if any(ports.is_loopback and ports.number <= number < ports.number + ports.count for ports in published):
         problem = f"{service} opens port {number} on the loopback address only, where the site cannot reach it"
-        section.warn("port", problem, f"Move it from the options of {service} to its ports")
+        section.warn("port", problem, f"Publish it in the `ports` key of {service} instead of `options`")
     elif not published and not container.network.podman_networks:
         fix = f'Add ports = ["{number}"] to [services.{service}], or use one of its node ports here'
         section.warn("port", f"the container of {service} does not publish port {number}", fix)

@@ -239,7 +239,7 @@ def test_a_node_that_gets_a_floating_address_by_dhcp_says_so_and_goes_on(others)
     assert bench.actions("clean slate")[-1] == ("clean slate",), "the real keeper would refuse it"
     bench.ready().run(2_000)
     assert not bench.keeper.held
-    assert said(bench).note == "eth0 has the floating IP 10.77.0.100 as its own, by DHCP or static"
+    assert said(bench).note == "eth0 uses the floating IP 10.77.0.100 as its DHCP or static address"
     bench.keeper.links = (link("eth0", OWN),)
     bench.run(3_000)
     assert bench.keeper.held == {"web"}

@@ -21,7 +21,7 @@ OLDEST_LOSS_S = KEEP_S + 10
 LIMITS = (
     f"**Clients may wait longer,** because the Pis first agree on who runs an app: up to {DELAY_S} s more than with Docker, "
     f"and {STARTING_DELAY_S} s more if the app has to start.",
-    "**A Pi that looks dead is treated as dead.** Its apps start once on their successor, and may lose the last changes, "
+    "**A Pi that looks dead is treated as dead.** Its apps restart on their successor, and may lose the last changes, "
     "as `keep` allows. That can happen if its card stalls for "
     f"{HUNG_CARD_S} s, or if its link or power returns more than {LATE_RETURN_S} s after the others'.",
     "**`systemctl restart picluster` moves that Pi's apps,** just as restarting Docker restarts its containers. They stop "

@@ -69,7 +69,7 @@ class Story:
 
     @property
     def verdict(self):
-        return f"✓ {self.name}: {self.successor} takes over: tried"
+        return f"✓ {self.name}: {self.successor} takes over: rehearsed"
 
     def use(self):
         self.until(lambda: self.app.ask(self.app.ready) is not None)

@@ -2,7 +2,7 @@
 
     picluster agent --config agent.toml    run the agent with this configuration file
     picluster agent --check                print what this machine's kernel supports, and start nothing
-    picluster agent --clean-up             remove the addresses that a killed agent left
+    picluster agent --clean-up             remove the addresses left behind by a killed agent
 
 On a node, systemd starts the agent.
 Its configuration file names this machine's node and its inventory (docs/reference/inventory.md has every key):
@@ -14,10 +14,10 @@ Its configuration file names this machine's node and its inventory (docs/referen
 It logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
 
 With --check it starts nothing and changes nothing. It prints which protections this machine's kernel supports,
-and how to get the others; exit code 0 if all are supported, 1 if not. docs/concepts/failover.md explains each protection.
+and how to enable missing ones; exit code 0 if all are supported, 1 if not. docs/concepts/failover.md explains each one.
 
 With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
-whenever the agent exits (docs/reference/provisioning.md). It refuses while an agent runs.
+whenever the agent exits (docs/reference/provisioning.md). Clean-up is refused while an agent is running.
 """
 
 from __future__ import annotations

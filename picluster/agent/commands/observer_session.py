@@ -59,7 +59,7 @@ class ObserverOptions(InventoryOption):
         help="the cluster's key (default: NAME.secrets/cluster.key, or NAME.key, next to NAME.toml)",
     )
     hosts: tuple[str, ...] = repeated(
-        "--host", parse=address, help="listen and announce only on this address of this machine (default: all)"
+        "--host", parse=address, help="use only this local IP address for listening and mDNS (default: all)"
     )
     wait_s: float = option(
         "--wait",

@@ -21,7 +21,7 @@ SERIAL_FILE = Path("/proc/device-tree/serial-number")
 
 class OwnMachineOption(Options):
     own_machine: str | None = option(
-        "--own-machine", metavar="NODE", help="allow this to affect the node you are running on; --yes is not enough"
+        "--own-machine", metavar="NODE", help="let the command affect the node you run it on; not implied by --yes"
     )
 
 

@@ -91,7 +91,8 @@ def run(options: CopyOptions) -> int:
     if options.dry_run:
         return 0
     if not confirm(
-        f"Replace these folders of {app.name}? It is stopped during the copy, and its current data is kept.", yes=options.yes
+        f"Replace these folders of {app.name}? It is stopped during the copy, and its current data is set aside.",
+        yes=options.yes,
     ):
         show_message("nothing was done")
         return 0

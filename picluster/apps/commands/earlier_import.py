@@ -62,7 +62,7 @@ def locate_imported_data(imported: ConvertedProject, replaced: Mapping[str, Serv
 def describe_replaced_services(replaced: Mapping[str, Service]) -> Iterator[str]:
     """Yield the note that the app takes the place of these services of an earlier import."""
     names = ", ".join(service.name for service in replaced.values())
-    yield f"It replaces {names} and keeps their volumes and backups. Keys that you added to them are in the old file."
+    yield f"It replaces {names} and keeps their volumes and backups. Keys that you added to them are not carried over."
 
 
 def warn_of_similar_import(inventory: Inventory, imported: ConvertedProject) -> Iterator[str]:

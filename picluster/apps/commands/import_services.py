@@ -177,7 +177,7 @@ def _list_volume_notes(
         problem = f"the inventory already has {', '.join(reused_volumes)}, so the existing data is reused"
         yield Mistake(str(project.path), None, "", problem, "For a second app with its own data, add --set name=…")
     if len(reused_volumes) < len(imported.volumes):
-        fix = "picluster services add keeps it on two Pis and picks up later edits to the file"
+        fix = "To keep it on two Pis and pick up later edits to the file, use picluster services add instead"
         yield Mistake(str(project.path), None, "", f"the data is on {node} only", fix)
 
 

@@ -84,7 +84,7 @@ class PlannedApp:
         doubts = [decision.doubt for decision in self.folders.decisions if decision.doubt][:1]
         if "from" not in self.keys:
             doubts += [
-                f"a new {draft.name} can be set up only on port {port}. Publish that port, or copy its existing data"
+                f"{draft.name} needs port {port} for its first-time setup. Publish that port, or copy its existing data"
                 for draft in self.imported.services
                 if (port := find_known_image(draft.image).setup_port) and not find_open_port(draft, port, self.after)
             ]

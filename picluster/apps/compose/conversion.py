@@ -197,8 +197,8 @@ def _resolve_network_owners(services: dict[str, Section], notes: ConversionNotes
     for name in [name for name, owner in owners.items() if not owner or owner in owners]:
         section = services.pop(name)
         problem = (
-            f"{name} is skipped: it uses the network of a container, such as a VPN, whose network is not defined in "
-            "this file"
+            f"{name} is skipped: it uses the network of a container, such as a VPN, and this file does not define "
+            "that network"
         )
         notes.add_unsupported(
             section.path_of("network_mode"),

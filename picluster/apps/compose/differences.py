@@ -23,7 +23,7 @@ class Difference(Enum):
     )
     EARLY_CHECKS = (
         "a health check runs every second until it first passes, so that a takeover does not wait for its interval",
-        "Check a database over TCP, which its temporary setup server does not open",
+        "Check a database over TCP, or the check can pass while it is still initialising",
     )
     NEW_FOLDERS = (
         "an empty folder is initialised with the image's files and owner, like a named volume",
@@ -41,7 +41,7 @@ class Difference(Enum):
     WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "No action is needed")
     TMPFS_OWNER = ("a tmpfs with uid or gid belongs to the container's user", "Specify that user, or use mode=1777")
     NO_MKNOD = (
-        "root in a container cannot create device files, because there is no device filter",
+        "root in a container cannot create device files, since device access cannot be limited",
         "List them under devices instead",
     )
     OWN_PROCESSES = ("each container sees only its own processes", "Check whether the service works without it")

@@ -79,7 +79,7 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             section.path_of("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64", Weight.DOUBTFUL
         )
     elif not platform and INTEL_IMAGE.search(draft.image):
-        problem = f"{draft.image} has a name that suggests an architecture that a Pi cannot run"
+        problem = f"judging by its name, {draft.image} is built for an architecture that a Pi cannot run"
         stack.notes.add_unsupported(section.path_of("image"), problem, "Use an image for linux/arm64", Weight.DOUBTFUL)
 
 

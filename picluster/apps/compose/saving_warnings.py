@@ -52,4 +52,4 @@ def warn_of_late_saving(
         reader = partial(read_file, part) if read_file else partial(read_mounted_file, draft)
         program = ProgramSettings(draft.image, draft.plain_command, draft.environment | draft.passwords, reader)
         if warning := describe_late_saving(program):
-            yield f"! keep does not cover the memory of {app}/{part}, which {warning}"
+            yield f"! A failover loses unsaved data in the memory of {app}/{part}, which {warning}"

@@ -51,7 +51,7 @@ from picluster.services.containers.podman_command import format_podman_options
 UNSUPPORTED_KEYS: Reasons = {
     "external_links": (
         "its aliases do not resolve on the Pis",
-        "Put both in one external network and use the container's own name",
+        "Put both containers in one external network, and use the container name instead of the alias",
     ),
     "gpus": ("a Pi has no GPU that a container could reserve", "Check whether the service works without it"),
     "runtime": ("nodes run containers with Podman's own runtime", "Check whether the service works without it"),

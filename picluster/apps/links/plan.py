@@ -118,7 +118,7 @@ def _warn_of_unknown_links(machine: OldMachine, containers: Sequence[PlacedConta
             f"{join_first_few(machine.unsearched)}"
         )
     if not machine.address and any(container.ports for container in containers):
-        yield f"! {machine.name} has no address on the Pis' network. If apps call it, add old_address to them"
+        yield f"! {machine.name} has no address on the Pis' network. If apps call it, set old_address on the apps it ran"
     for container in (container for container in containers if container.service):
         if container.old.host_network and not container.ports:
             yield f"! No ports were found for {container.name}. Any that it opens will be at {container.new_address}"

@@ -65,7 +65,7 @@ def list_port_decisions(container: PlacedContainer, old_address: str, sites_addr
                 f"{old_endpoint} stays with Docker, as long as {container.name} runs there",
             )
         elif number and is_loopback(port):
-            text = f"{old_endpoint} becomes {new_endpoint}, for the site of {container.name}, so it is open to your network"
+            text = f"{old_endpoint} becomes {new_endpoint} and opens to your network, to serve the site of {container.name}"
             yield LinkDecision(
                 apps,
                 old_endpoint,

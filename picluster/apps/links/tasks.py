@@ -52,7 +52,8 @@ def write_new_address(text: str, node: str, old: str, new: str = "") -> str:
 
 def describe_floating(node: str, old: str, new: str) -> tuple[str, str]:
     return (
-        f"{old} can float: devices keep their settings, even while {node} is off. SSH and other ports still go to {node}.",
+        f"{node}'s address {old} can float, so the apps respond there even while {node} is off. "
+        f"SSH and other ports still go to {node}.",
         f"{node} then gets {new}, and open connections to it drop. Your router must not assign either address to "
         "another device.",
     )

@@ -72,11 +72,11 @@ def warn_of_staying_folder(app: str, path: str, machine: str, node: str) -> tupl
     if node:
         return (
             f"{app} runs only on {node}, so it has no failover. This folder is not replicated or backed up.",
-            "For failover, put it on a NAS. To have it copied instead, add the app alone with --set shares=",
+            "For failover, put it on a NAS. To have it copied instead, add only this app, with --set shares= (no value)",
         )
     return (
         f"Before picluster up, share it from {machine} over NFS or SMB, and mount it at {path} on each Pi of {app}.",
         f"{app} then survives a Pi failure, but needs {machine} to stay on. This folder is not replicated or backed up.",
         f"If you plug its disk into a Pi instead, list only that Pi in nodes; then {app} has no failover.",
-        "To have it copied instead, add the app alone with --set shares=",
+        "To have it copied instead, add only this app, with --set shares= (no value)",
     )

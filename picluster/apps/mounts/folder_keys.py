@@ -171,7 +171,7 @@ def check_candidates(app: AppFolders, expanded: Mapping[str, Any]) -> None:
     candidates = section.get("candidates", members)
     if isinstance(candidates, list | dict) and (other_nodes := [node for node in candidates if node not in app.nodes]):
         report = app.table.add if app.node_folders else app.table.warn
-        fix = "Give the app an IP address of its own, or give that address the same nodes"
+        fix = "Give the app an IP address of its own, or limit that address's candidates to the app's nodes"
         report("nodes", f"the address {app.address} can also move it to {other_nodes[0]}", fix)
 
 
@@ -194,8 +194,8 @@ def warn_of_split_folders(table: Table, app: AppSource, earlier_apps: Sequence[A
         if folder.origin and other_folder.origin and folder.volume != other_folder.volume and is_within(place, outer):
             problem = f"{other.name} mounts {place} too, but each has its own files there"
             fix = (
-                "Add it to shares if it is on a NAS. Otherwise give both one address, and use volumes for "
-                f"{other_folder.volume}"
+                "Add it to shares if it is on a NAS. Otherwise give both apps the same address, and use the volumes key to "
+                f"put the folder in the volume {other_folder.volume}"
             )
             table.warn("compose", problem, fix)
             return None if other.folder == app.folder else (Weight.DOUBTFUL, f"{other.name} has different files in {place}")

@@ -160,7 +160,7 @@ class _Planner:
         parts = (placed for placed in self._placed_folders if placed.place and placed.source)
         if apps := sorted({placed.app.name for placed in parts if is_within(placed.source, source)}):
             yield (
-                f"It will miss new data from {join_with_and(apps)}, which goes to a volume. Use picluster backup for "
+                f"New data from {join_with_and(apps)} goes to a volume, not to this folder. Use picluster backup for "
                 "that data."
             )
 
@@ -275,7 +275,7 @@ class _Planner:
                 f"Files that you add on {machine} will no longer reach the app. To leave it there, add --set shares={source}"
             )
         return (
-            "It becomes a private copy, which is read-only for the app and is never filled. If each Pi mounts it from "
+            "It becomes an empty folder in the app's volume, and the app cannot write to it. If each Pi mounts it from "
             f"a NAS, add --set shares={source}"
         )
 

@@ -149,7 +149,7 @@ def choose_export_copies(
             )
             if mount.is_written and not is_around_app and any(paths_overlap(source, path) for path in replaced_sources):
                 problem = f"{container.name} also writes to {source}, and the files from the Pis would replace its own"
-                raise PiclusterError(f"{problem}. To set its files aside, run docker stop {container.name} there first")
+                raise PiclusterError(f"{problem}. Run docker stop {container.name} there first; its files will be kept")
             if any(is_within(source, path) for path in replaced_sources):
                 notes.append(f"! {container.name} may see the old {source} until you run docker restart {container.name}")
     return ExportCopies(pairs, notes)
@@ -177,7 +177,7 @@ def _match_apps(inventory: Inventory, moving: MovingApps, real_paths: Mapping[st
         for part, service in find_parts_with_data(inventory, app).items():
             if (container := project.container_of(part)) is None:
                 fix = f'Run docker compose create there. If it has no data, set without = ["{part}"] in [apps.{app.name}]'
-                raise PiclusterError(f"Docker has no container for {part}, so its data is unknown. {fix}")
+                raise PiclusterError(f"Docker has no container for {part}, so its data cannot be located. {fix}")
             matches += _match_mounts(service, container, real_paths)
     sources: dict[str, str] = {}
     for match in matches:

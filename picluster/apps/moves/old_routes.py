@@ -15,7 +15,7 @@ from picluster.apps.routes.traefik_settings import Traefik
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.images.known_images import program_of
 
-NO_TRAEFIK = Traefik("Traefik's settings may require a login, and its container was not found")
+NO_TRAEFIK = Traefik("Traefik's container was not found, so it is unknown whether the route requires a login")
 HARMLESS_FOR_NGINX = re.compile(
     r".*/docker\.sock|/etc/(?:nginx/(?:certs|dhparam)|localtime|timezone)|/usr/share/nginx/html|/var/log/nginx"
 )
@@ -105,7 +105,7 @@ def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
     """Return why routes from Caddy's labels may have a login that the labels do not show, or an empty string."""
     proxies = [container for container in containers if "docker-proxy" in container.settings.splitlines()]
     if not proxies:
-        return "caddy-docker-proxy's settings may require a login, and its container was not found"
+        return "caddy-docker-proxy's container was not found, so it is unknown whether the route requires a login"
     if any(re.search("caddyfile[-_]path", proxy.settings, re.IGNORECASE) for proxy in proxies):
         return "Caddy may require a login for it in its Caddyfile"
     return ""

@@ -108,7 +108,7 @@ class ProxyDecision:
             return
         if self.frees_ports:
             yield (
-                f"  {self.proxy_names} is retired with its last route, and the sites then also respond at "
+                f"  {self.proxy_names} is stopped once its last route has migrated, and the sites then also respond at "
                 f"{self._address_text}"
             )
         elif keys := [site.key for site in self._list_sites_of(self.moving.values())]:

@@ -43,7 +43,7 @@ def read_traefik(container: OldContainer, read_files: ReadFiles, machine_address
         settings = {tuple(map(str.lower, key)): value for key, value in _read_start_settings(container, read_files).items()}
         route_files = tuple(_read_route_files(settings, container.working_folder, read_files))
     except PiclusterError as error:
-        return Traefik(f"Traefik's settings may require a login, and cannot be read ({error})")
+        return Traefik(f"Traefik's settings cannot be read ({error}), so it is unknown whether the route requires a login")
     providers = {name: options for name, options in group_options(settings, "providers").items() if options != {"": "false"}}
     version = (
         container.labels.get("org.opencontainers.image.version") or container.image.partition("@")[0].rpartition(":")[2]
@@ -66,9 +66,9 @@ def _find_objection(providers: set[str], route_files: Sequence[Settings]) -> str
     `providers` names its enabled sources of routes, such as `docker` and `file`.
     """
     if unknown_providers := providers - KNOWN_PROVIDERS:
-        return f"Traefik may get a login for it from its provider {min(unknown_providers)}"
+        return f"Traefik's provider {min(unknown_providers)} may add authentication to the route"
     if not providers:  # with these settings it would have no routes, so it has others
-        return "Traefik's settings may require a login, and were not found"
+        return "Traefik's settings were not found, so it is unknown whether the route requires a login"
     if any("clientauth" in map(str.lower, key) for file in route_files for key in file):
         return "Traefik may require client certificates"
     return ""

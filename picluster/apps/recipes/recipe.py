@@ -158,7 +158,8 @@ def _find_recipe_problem(recipe: ServiceRecipe) -> str:
         earlier_names = [other.name for other in recipe.questions[:index] if other.kind != PASSWORD]
         if question.when and (question.kind == PASSWORD or str(question.when).partition("=")[0] not in earlier_names):
             return (
-                f"the when key of {question.name} must start with the name of an earlier question; passwords cannot have it"
+                f"the when key of {question.name} must start with the name of an earlier question; "
+                "password questions cannot use this key"
             )
     if exposed_secrets := {
         name for text in public_texts for name, _ in PLACEHOLDER.findall(text) if kinds.get(name) == PASSWORD

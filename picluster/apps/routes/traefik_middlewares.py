@@ -65,7 +65,7 @@ class Middlewares:
         if not definitions:
             if REDIRECT_NAME.fullmatch(name.lower()) and not self.traefik.is_known:
                 return Access(redirects_to_https=True)
-            return Access(objection=f"{title} may require a login, and its definition was not found")
+            return Access(objection=f"{title} may require a login (its definition was not found)")
         kinds = {key.partition(".")[0] for key in definitions[0]}
         if len(kinds) > 1 or any(other != definitions[0] for other in definitions):
             return Access(objection=f"{title} has several definitions")

@@ -87,7 +87,7 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
             for router in routers
             if entry.name in (router.entry_points or defaults) and (entry.is_public or not router.route.is_internal)
         ]
-        obstacle = "" if entry.is_public else f"its entry point {entry.name} is not public on Traefik's usual ports"
+        obstacle = "" if entry.is_public else f"its entry point {entry.name} is not open to the network on port 80 or 443"
         has_tls = has_option(entry.options, "http.tls")
         yield _RoutingTable(tuple(router for router in entry_routers if router.has_tls or has_tls), True, obstacle)
         if not has_tls:

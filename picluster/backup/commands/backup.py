@@ -4,7 +4,7 @@
     picluster backup wiki           back up only this service
     picluster backup --list         list the backup versions, and when each service's restore was last rehearsed
     picluster backup --repair       read the whole repository, and fix any damage
-    picluster backup --sheet        show a printable sheet with what picluster recover needs after a total loss
+    picluster backup --sheet        show a printable recovery sheet, for `picluster recover` after a total loss
 
 Backups also run every night. To set them up, or to restore without picluster, see docs/guides/backup.md.
 

@@ -108,7 +108,8 @@ def require_current_copies(service: Service) -> None:
             current_nodes = ask_replicator(GetVolumes())["volumes"][volume.name].get("current", ())
             if lagging_nodes := " and ".join(node for node in volume.nodes if node not in current_nodes):
                 problem = (
-                    f"{volume.path} has no room for this version while a snapshot is kept for the copy on {lagging_nodes}"
+                    f"{volume.path} has no room for this version: a snapshot uses space until the copy on "
+                    f"{lagging_nodes} catches up"
                 )
                 raise BackupError(f"{problem}. Bring that node back, or free some space. {advise_on_room(volume)}")
 

@@ -7,7 +7,7 @@ The newest backup is restored into a spare directory on the service's node. A se
 starts there, without network or devices, and must pass the service's health check. Then the copy is removed.
 See docs/guides/backup.md.
 
-This command tests a backup. To test whether another node could take an app over with its copy of the
+This command tests a backup. To test whether another node could take over an app using its own copy of the
 current data, use `picluster services rehearse`.
 
 Exit code 0: the restore works; 1: it does not; 2: the test could not run.

@@ -67,7 +67,7 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
     )
     still_damaged = lost_versions
     if lost_versions and failures:
-        show_message("no versions were deleted: some data could not be backed up again, and might still repair them")
+        show_message("no versions were deleted: some backups failed, and a successful one might still repair them")
     elif lost_versions and confirm(question, yes=yes):
         run_step("forget")
         still_damaged = run_step("judge")

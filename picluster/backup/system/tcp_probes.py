@@ -50,7 +50,7 @@ def hold_port_lock(port: int, peers: Sequence[tuple[str, int]], most_s: float = 
                 return
         if time.monotonic() >= deadline_s:
             raise BackupError(
-                f"nodes take turns to create the repository, but TCP {busy_port} is still in use. See: ss -tlnp"
+                f"cannot create the repository: TCP {busy_port}, which serves as a lock, is still in use. See: ss -tlnp"
             )
         time.sleep(random.uniform(0.1, 1.0))  # two that saw each other must not come back at once
 

@@ -115,7 +115,7 @@ def _describe_disks(disks: Sequence[Disk]) -> str:
     """Return a table of the disks that may be written, and of the reasons why the others may not."""
     writable_lines = [f"  {describe_disk(disk)}\n  {'':<12}contents: {disk.content}" for disk in disks if not disk.refusal]
     refused_lines = [f"  {disk.name:<12}{disk.refusal}" for disk in disks if disk.refusal]
-    heading = "Writable disks:" if writable_lines else "No disk on this machine is safe to write."
+    heading = "Writable disks:" if writable_lines else "No disk on this machine is safe to overwrite."
     return "\n".join([heading, *writable_lines, *(["Not writable:", *refused_lines] if refused_lines else [])])
 
 

@@ -2,7 +2,7 @@
 
     picluster image list                           show the supported images
     picluster image fetch trixie-arm64             download an image in advance
-    picluster image flash pi1                      write the card of pi1, and ask which disk it is
+    picluster image flash pi1                      write pi1's card, prompting for the disk
     picluster image flash pi1=sdb pi2=sdc          write two cards at once
     picluster image prepare pi1 --output pi1.img   write an image file for another program to flash
     picluster image verify pi1 sdb                 check that the card in sdb was made for pi1
@@ -10,7 +10,7 @@
 Images are cached in ~/.cache/picluster/images (or under $XDG_CACHE_HOME), and the cache is used when there is
 no network. See docs/guides/cards.md.
 
-Exit code 0: done; 1: some cards failed, or a card differs; 2: nothing was done.
+Exit code 0: done; 1: some cards could not be written, or verification failed; 2: nothing was done.
 """
 
 from __future__ import annotations
@@ -249,7 +249,7 @@ COMMAND = CommandGroup(
         "show the supported images, their newest releases and the cache",
         Command(ListOptions, run_list),
         "See docs/guides/cards.md.\n\n"
-        "    picluster image list      show each image, the models that boot it, and whether it is downloaded",
+        "    picluster image list      show each image, the Pi models it supports, and whether it is downloaded",
     ),
     Subcommand(
         "fetch",

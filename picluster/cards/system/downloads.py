@@ -49,7 +49,7 @@ CERTIFICATE_ADVICE = {
     **dict.fromkeys((9, 10), "Check this machine's clock"),
     **dict.fromkeys(
         (18, 19, 20),
-        "Set SSL_CERT_FILE to its root certificate. Python from python.org on a Mac has none until you run its "
+        "Set SSL_CERT_FILE to its root certificate. If you use Python from python.org on a Mac, run its "
         "`Install Certificates.command`",
     ),
 }

@@ -155,7 +155,7 @@ class ArrivingApps:
         except PiclusterError as error:
             advice = advise_on_lost_host(app.name)
             if mark and mark.place is AppPlace.UNPROVED_HERE:
-                advice = f"It runs on the Pis. If the old machine is permanently lost, remove `from` in [apps.{app.name}]"
+                advice = f"It already runs on the Pis. If the old machine is gone, remove `from` in [apps.{app.name}]"
             self._troubles.append(f"{app.name} was not migrated: {error}\n{advice}")
             return
         if mark and mark.place is AppPlace.GIVEN_AWAY and mark.host not in (machine, host.name):

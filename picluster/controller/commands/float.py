@@ -1,11 +1,12 @@
 """Turn the address of your old Docker machine into a floating IP, so that devices can keep using it when that machine fails.
 
-    picluster float 192.168.1.11           float this address; a Pi that has it now gets a new one
-    picluster float 192.168.1.11 --undo    give it back
+    picluster float 192.168.1.11           float this address; if it belongs to a Pi, that Pi gets a new one
+    picluster float 192.168.1.11 --undo    return the address to the old machine
 
-Each old port is forwarded to its app. If the machine is not a node, switch it off first. See docs/guides/old-address.md.
+The old machine's ports are forwarded to the apps that used them. If it is not a node, switch it off first.
+See docs/guides/old-address.md.
 
-Exit code 0: done, or declined; 1: done, but with problems; 2: refused.
+Exit code 0: done, or you answered no; 1: done, but with problems; 2: refused.
 """
 
 from __future__ import annotations
@@ -45,9 +46,12 @@ def parse_address(text: str) -> str:
 class FloatOptions(InventoryOption, YesOption, DryRunOption):
     address: str = word("ADDRESS", help="the old machine's address, such as 192.168.1.11")
     new_address: str | None = option(
-        "--new-address", parse=parse_address, metavar="ADDRESS", help="the Pi's new address (default: a free one)"
+        "--new-address",
+        parse=parse_address,
+        metavar="ADDRESS",
+        help="the new address for the Pi that gives up the old one (default: a free one)",
     )
-    undo: bool = flag("--undo", help="give the address back")
+    undo: bool = flag("--undo", help="stop floating the address, and return it to the old machine")
 
 
 def run(options: FloatOptions) -> int:
@@ -103,7 +107,7 @@ def _change_floating(
         return handover.finish(floating) if _agrees(handover, options, plan) else None
     plan = f"The Pis will no longer respond at {floating.address}."
     if inventory.node(floating.was):
-        plan = f"{floating.was} gets {floating.address} back. Its ports are forwarded only while that Pi is up."
+        plan = f"{floating.was} gets {floating.address} back. Apps will be reachable there only while that Pi is up."
     return handover.give_back(floating) if _agrees(handover, options, plan) else None
 
 

@@ -2,7 +2,7 @@
 
     picluster key inventory/home.key    create a new key file
 
-`rotate` needs all nodes. If one is unreachable it stops, and you can run it again later. See
+`picluster key rotate` replaces the key on all nodes. It stops if one is unreachable; run it again later. See
 docs/guides/nodes.md.
 
 To rotate by hand, take these three steps. After each one, copy the file to every node and run `picluster

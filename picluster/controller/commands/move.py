@@ -1,11 +1,11 @@
 """Move a floating address and its services to another node.
 
-    picluster move web --to pi3            move web to pi3; works on its holder, or on any machine with the inventory
-    picluster move web --to pi3 -i home    move web in the cluster home, if you have several inventories
+    picluster move web --to pi3            move web to pi3; run it on web's holder or any machine with the inventory
+    picluster move web --to pi3 -i home    move web in the cluster named home, if you have several inventories
     picluster move --balance               spread the apps over the Pis, one at a time
 
-An address without services is down for a few milliseconds. Services keep running while their data is copied, then stop, and
-start on the other node. If that node cannot run them or does not get all the data, they stay where they are.
+An address without services is down for a few milliseconds. Services keep running while their data is copied, and then
+restart on the other node. If that node cannot run them or does not get all the data, they stay where they are.
 See docs/guides/nodes.md.
 
 Exit code 0: the services answer on that node.

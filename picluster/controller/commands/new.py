@@ -8,7 +8,7 @@
 The defaults come from a scan of your network for Pis, the router and a free address. Nothing is ever
 overwritten. If the inventory exists, only missing secrets are created. See docs/start/first-cluster.md.
 
-Exit code 0: done; 2: the answers are invalid, or there is no terminal to ask in.
+Exit code 0: done; 2: the answers are invalid, or there is no terminal for the prompts.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class SetupAnswers(Options):
     interface: str | None = option(
         "--interface", metavar="NAME", help="network interface for the floating address (default: automatic)"
     )
-    user: str | None = option("--user", metavar="NAME", help="the user name on the cards (default: pi)")
+    user: str | None = option("--user", metavar="NAME", help="the login user on the Pis (default: pi)")
     time_zone: str | None = option(
         "--time-zone", metavar="ZONE", help="time zone of all nodes, such as Europe/Berlin (default: this machine's)"
     )
@@ -253,7 +253,7 @@ def scan_network() -> NetworkScan:
     show_message(
         f"found {count} new Pi{'' if count == 1 else 's'}"
         if count
-        else "found no new Pis: list the ones whose cards you will write later"
+        else "found no new Pis; you can name them now and flash their cards later"
     )
     for host in scan.hosts:
         if host.agent is not None:
@@ -283,7 +283,7 @@ def propose_floating_address(draft: Draft, scan: NetworkScan) -> Draft:
         return replace_floating_address(draft, candidates[0], "not checked whether it is in use")
     free = next((address for address in candidates if address not in in_use), None)
     method = "checked by ARP" if by_arp else f"according to the neighbour table{'; run as root to use ARP' if LINUX else ''}"
-    show_message(f"{free} is free ({method})" if free else "found no free address at the end of the subnet")
+    show_message(f"{free} is free ({method})" if free else "found no free address to suggest")
     return replace_floating_address(draft, free, "it was free when this file was written") if free else draft
 
 

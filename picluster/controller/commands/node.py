@@ -3,7 +3,7 @@
     picluster node add pi4 --address 192.168.1.24      add it to the inventory and set it up
     picluster node add pi4 --voter                     make it a voter, even if it is already in the inventory
     picluster node remove pi3 --reset                  take it out of the cluster and uninstall picluster there
-    picluster node replace pi2                         stop it, write a new card, and set that up under the same name
+    picluster node replace pi2                         stop it, write a new card, and set up the new pi2
 
 It edits the inventory and keeps its comments. After an interruption, run it again. See docs/guides/nodes.md.
 
@@ -63,7 +63,7 @@ class AddOptions(InstallOptions):
 class RemoveOptions(InventoryWord, OwnMachineOption, YesOption):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi3")
     reset: bool = flag("--reset", help="also uninstall picluster from the node")
-    gone: bool = flag("--gone", help="the node is permanently off; do not wait for its vote")
+    gone: bool = flag("--gone", help="the node is permanently off; remove it without waiting for it")
 
 
 class ReplaceOptions(InstallOptions):
@@ -203,7 +203,7 @@ def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, 
         if reset and (floating := find_given_up_address(editor.session.inventory, name)):
             undo = f"picluster float {floating.address} --undo"
             raise PiclusterError(
-                f"{name} has given up {floating.address}. Give the address back first ({undo}), or omit --reset"
+                f"{name}'s former address {floating.address} now floats. Undo that first ({undo}), or omit --reset"
             )
         editor.session.watcher.clear_display()
         is_agreed = confirm(f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}?", yes=yes)
@@ -251,7 +251,7 @@ def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: b
         missed = editor.report_missed_nodes(name)
     key_path = forget_host_key(path, name)
     make_host_key(path, name)
-    show_message(f"{name} can now be a different board; do not boot the old one from its old card again")
+    show_message(f"a new board can now join as {name}; do not boot the old board from its old card again")
     show_message(f"  its new host key, for the card: {key_path}")
     return 1 if missed else 0, editor.members.installed
 

@@ -2,14 +2,14 @@
 
     picluster recover                                find what is left, and recover from it after confirmation
     picluster recover --dry-run                      only show what was found, and what would be lost
-    picluster recover --use wiki=3fa9c1d2            choose which data a service uses, when asked to
+    picluster recover --use wiki=3fa9c1d2            choose a service's data if recover cannot decide
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
     picluster recover --from 192.168.1.23            get inventory and secrets from the Pi that keeps the backups
 
-It forces the cluster to run without quorum, picks the newest data from copies, disks and backups, and sets up new cards.
+It restores quorum with the surviving Pis, picks the newest data from copies, disks and backups, and sets up new cards.
 It deletes no data. After an interruption, run it again. See docs/guides/lost.md.
 
-Exit code 0: all services run; 1: some do not, or no Pi answers; 2: nothing was done.
+Exit code 0: all services are running; 1: some are not, or no Pi answers; 2: nothing was done.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class RecoverOptions(InventoryWord, YesOption):
     source: str | None = option(
         "--from",
         metavar="PLACE",
-        help="first fetch the inventory and secrets into this folder from a repository, a disk or the Pi with the backups",
+        help="first fetch the inventory and secrets into the current folder from a repository, disk or Pi with backups",
     )
     use: tuple[tuple[str, str], ...] = repeated(
         "--use",

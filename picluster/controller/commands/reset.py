@@ -3,7 +3,7 @@
     picluster reset pi3    uninstall picluster from pi3
 
 It asks first, and needs --force if the remaining voters would have no majority. The node stays in the
-inventory, so `picluster up` installs everything again. See docs/guides/uninstall.md.
+inventory, so the next `picluster up` would reinstall everything. See docs/guides/uninstall.md.
 """
 
 from __future__ import annotations

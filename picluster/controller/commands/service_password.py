@@ -7,15 +7,17 @@ from picluster.controller.commands.cluster_setup import set_up_cluster
 from picluster.controller.commands.up_run import UpSettings
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines
-from picluster.core.console.options import flag
+from picluster.core.console.options import Completion, flag, word
 from picluster.core.portable.console import has_keyboard
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import find_inventory
-from picluster.services.commands.service_options import ServiceArgument
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.sites.commands.site_users import store_site_password
 
 
-class PasswordOptions(ServiceArgument):
+class PasswordOptions(InventoryOption):
+    service: str = word(
+        "NAME", completes=Completion.SERVICES, if_missing="which service?", help="an app or service, or USER@SITE"
+    )
     yes: bool = flag("-y", "--yes", help="generate a password without asking for confirmation")
 
 

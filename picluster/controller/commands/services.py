@@ -5,7 +5,7 @@
 An app's name refers to all its containers; a name such as immich/database refers to one.
 See docs/guides/services.md, docs/guides/updates.md, docs/guides/recipes.md and docs/guides/compose.md.
 
-Exit code 0: all services run; 1: one does not; 2: no node answered.
+Exit code 0: all services are running; 1: some are not; 2: no node answered.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ COMMAND = CommandGroup(
         "ps",
         "list apps and services and where they run",
         "picluster.services.commands.list_services:PS",
-        "    picluster services ps              list all apps and services; a healthy one takes one row\n"
+        "    picluster services ps              list all apps and services; healthy ones get a single row\n"
         "    picluster services ps immich       show one app in detail\n"
         "    picluster services ps immich -w    watch one app until Ctrl-C\n\n"
         "See docs/guides/services.md.",
@@ -47,7 +47,7 @@ COMMAND = CommandGroup(
         "move apps and their data from the Pis to a Docker host",
         "picluster.controller.old_addresses.commands.export",
         "    picluster services export immich --to me@nas    run immich under Docker on nas from now on\n\n"
-        "The named apps move together. If they respond differently on that host, they are all moved back to the Pis.\n"
+        "The named apps move together. If any responds differently there than on the Pis, all are moved back.\n"
         "After an interruption, run the command again. See docs/guides/moving-in.md.",
     ),
     Subcommand(
@@ -104,7 +104,7 @@ COMMAND = CommandGroup(
         "kept",
         "list, restore or delete the earlier data that picluster has set aside",
         "picluster.services.commands.kept_data",
-        "    picluster services kept                       list that data on all nodes, with age and size\n"
+        "    picluster services kept                       list the kept data on all nodes, with age and size\n"
         "    picluster services kept --restore 3fa9c1d2    restore this data and set the current data aside\n"
         "    picluster services kept --delete 3fa9c1d2     permanently delete this data\n\n"
         "See docs/guides/volumes.md.",
@@ -124,9 +124,9 @@ COMMAND = CommandGroup(
         "let a service start on an older copy of its data, or with an untested version",
         "picluster.services.commands.accept_version",
         "    picluster services accept wiki --dry-run    show what would be accepted\n"
-        "    picluster services accept wiki              let wiki start with the data or version on the Pis\n\n"
-        "If a Docker host is lost, this also lets the Pis start an app that was being migrated from it or was\n"
-        "exported to it. See docs/guides/lost.md and docs/guides/updates.md.",
+        "    picluster services accept wiki              start wiki despite older data or an untested version\n\n"
+        "It also lets the Pis start an app whose Docker host was lost, either during a migration or after an\n"
+        "export. See docs/guides/lost.md and docs/guides/updates.md.",
     ),
     Subcommand(
         "stop",

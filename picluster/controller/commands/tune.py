@@ -2,13 +2,13 @@
 
     sudo picluster tune                                  on a node: measure for a minute and print a report
     sudo picluster tune --json > pi1.json                save the measurement; do this on each candidate
-    picluster tune --from pi1.json pi2.json --apply      write the lease for the worst node to the inventory
+    picluster tune --from pi1.json pi2.json --apply      write a lease that is safe for all of them to the inventory
 
 It recommends the shortest lease that keeps false failovers per year within --moves-a-year. Measuring does not disturb
 the cluster. --apply changes only the timers in this machine's inventory, and reloads a local agent. See
 docs/guides/tune.md.
 
-Exit code 0: a lease is recommended; 1: no lease is long enough; 2: nothing could be measured or written.
+Exit code 0: a lease is recommended; 1: no allowed lease is safe on this network; 2: nothing could be measured or written.
 """
 
 from __future__ import annotations

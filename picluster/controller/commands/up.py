@@ -1,7 +1,7 @@
 """Set up the nodes to match the inventory. It shows a plan, asks for confirmation, applies the plan, and checks the cluster.
 
     picluster up                        set up all nodes, including new Pis
-    picluster up immich                 apply only the edits of this app; other apps and services are left unchanged
+    picluster up immich                 apply only this app's changes; other apps and services are left unchanged
     picluster up --dry-run --diff       only show the plan and the changes to files
     picluster up --limit pi1,pi2        set up only these nodes
     picluster up --only agent,ssh       apply only these parts
@@ -12,8 +12,8 @@ If a node fails, the others continue. After an interruption, run it again. Runni
 a time. The command finishes when all services respond, and rolls back any failed service update. See docs/guides/up.md and
 docs/guides/updates.md.
 
-Exit code 0: applied, and healthy (with --dry-run: every node has a plan); 1: work remains, or
-the cluster has problems; 2: all nodes failed, an edit was refused, or the command line was wrong.
+Exit code 0: applied, and healthy (with --dry-run: planning succeeded for every node); 1: work remains, or
+the cluster has problems; 2: all nodes failed, an inventory change was refused, or the command line was wrong.
 """
 
 from __future__ import annotations
@@ -85,21 +85,21 @@ class UpOptions(
         metavar="TIME",
         help="how long to wait for missing nodes, such as 10m (default: do not wait)",
     )
-    no_rehearsal: bool = flag("--no-rehearsal", help="do not test new versions on a copy or wait for rehearsals")
+    no_rehearsal: bool = flag("--no-rehearsal", help="skip testing new versions on a copy; do not wait for rehearsals")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
-    overwrite: bool = flag("--overwrite", help="overwrite changes from another copy of the inventory (not implied by --yes)")
+    overwrite: bool = flag("--overwrite", help="undo changes applied from another inventory copy (not implied by --yes)")
     json: bool = flag("--json", help="print the plan and the result as JSON (needs --yes)")
     erase: tuple[str, ...] = repeated(
         "--erase",
         metavar="[NODE=]SERIAL",
-        help="erase the disk with this serial number on this node if a volume needs it; --yes is not enough",
+        help="erase the disk with this serial number (on NODE) if a volume needs it; not implied by --yes",
     )
 
 
 def run(options: UpOptions) -> int:
     """Check that the options fit together, set the nodes up, and return the exit code."""
     if options.wait_s and options.dry_run:
-        raise PiclusterError("--wait and --dry-run cannot be combined: a missing node has no plan; omit one of them")
+        raise PiclusterError("--wait and --dry-run cannot be combined: a dry run does not wait for nodes; omit one of them")
     path, app_names = split_inventory_and_names(options.inventory, options.targets)
     if app_names and (options.no_undo or options.wait_s):
         raise PiclusterError("--no-undo and --wait apply to all apps and services; omit the name")

@@ -93,8 +93,8 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
     user = nodes[0].access.user
     show_message(
         f"sudo on {', '.join(node.name for node in nodes)} needs a password, so you are asked for it on every change. "
-        f"picluster can turn this off, as it does on the cards it writes. Anyone who can log in as {user} or read "
-        f"{path.with_suffix('.secrets')} is then root on the Pis. `picluster reset` undoes this."
+        f"picluster can make sudo passwordless, as on the cards it writes. Anyone who can log in as {user} or read "
+        f"{path.with_suffix('.secrets')} then has root access to the Pis. `picluster reset` undoes this."
     )
     keeps_password = not confirm("Use sudo without a password from now on?", yes=settings.yes)
     document = read_document(path)

@@ -26,7 +26,7 @@ def describe_moved_neighbours(situation: EditSituation, findings: Sequence[Findi
             if others and (why := _explain_obstacle(situation, findings, service, holder)):
                 verb = "restart" if len(set(others)) > 1 else "restarts"
                 yield Notice(
-                    f"{join_unique_names(others)} {verb} on another node, with the address {service.address}: "
+                    f"{join_unique_names(others)} {verb} on another node when the address {service.address} moves: "
                     f"{service.app_name} cannot start on {holder} because {why}"
                 )
 

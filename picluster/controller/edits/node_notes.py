@@ -123,7 +123,7 @@ class NodeNotes:
                 }
                 self._send_needs(holdings_by_node, holdings_by_node, claims=claims)
         except ProvisionError as error:
-            return (f"not every node has recorded which data exists, so a new card might start without it: {error}",)
+            return (f"not every node has saved the list of volumes, so an app might start empty on a new card: {error}",)
         return ()
 
     def _send_needs(

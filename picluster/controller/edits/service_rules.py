@@ -130,7 +130,7 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
             yield Notice(f"{new.name} starts with an empty {mount.target}. Its existing files stay in {mount.source}")
         elif volume and is_empty:
             reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
-            advice = f"Keep the folder, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
+            advice = f"Keep the old path, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
             if new.app:
                 advice = f'Set folders = {{ "{new_folder[1:]}" = "{folder[1:]}" }} in [apps.{new.app}]'
                 advice += f'. To start empty, use {{ "{new_folder[1:]}" = "" }} instead'
@@ -153,7 +153,7 @@ def _warn_of_unfilled_folders(situation: EditSituation, old: Service, new: Servi
         is_filled = any(is_within(mount.source, path) or is_within(path, mount.source) for path in filled_paths)
         if mount.target not in old_targets and is_in_volume and not is_filled:
             yield Notice(
-                f"{mount.target} of {new.name} is a private folder that nothing writes to. "
+                f"{mount.target} of {new.name} is a read-only mount of a volume folder that nothing writes to. "
                 "If it is on a NAS, add it to shares"
             )
 

@@ -173,7 +173,7 @@ def _judge_new_layer_volume(situation: EditSituation, volume: Volume) -> Iterato
     if apps and not situation.latest_record(volume.name).turn:
         nodes = tuple(dict.fromkeys((*volume.nodes, *situation.asked.configuration.voters)))
         yield RequiredNodes(apps[0], f"giving {apps[0]} a volume for its files", nodes)
-        yield Notice(f"{apps[0]} gets a volume, which from now on stores the files outside its mounts")
+        yield Notice(f"{apps[0]} gets a volume for the files that it writes outside its mounts")
 
 
 # ── the data is in a plain directory ────────────────────────────────────────────────────────────────────────────────────
@@ -201,7 +201,7 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
         node = home.nodes[0]
         advice = f"List {node} first in `nodes`"
         if node not in volume.nodes:
-            advice += " and set `keep`; after picluster up, move the service, then remove that node"
+            advice += " and set `keep`; after picluster up, move the service, then remove that node from `nodes`"
         reason = f"the data of {old.name} is in {old.path} on {join_unique_names(home.nodes)} and would be left behind"
         yield Refusal(
             RefusalCode.DATA_ELSEWHERE,
@@ -284,7 +284,7 @@ def _judge_copied_volume_edit(
     else:
         yield from _judge_in_place_edit(situation, home, volume)
         if resize_obstacle:
-            advice = f"Set size_mb = {present_mb} and run picluster up; the next size change is then applied"
+            advice = f"Set size_mb = {present_mb} and run picluster up; after that, you can change the size again"
             yield Notice(f"{volume.name} stays at {format_size(present_mb * MEGABYTE)} because {resize_obstacle}. {advice}")
 
 
@@ -335,7 +335,7 @@ def _refuse_leaving_data_behind(
     successor = next((node for node in successors if node in old.nodes), "")
     address = next((service.address for service in list_installed_users(situation, old.name)), None)
     if not address:
-        advice = f"{first_advice}, run picluster up, and move the service before you change that"
+        advice = f"{first_advice}, run picluster up, move the service, and then repeat this edit"
     elif not successor:
         advice = f"{first_advice}. First add the new node to `nodes`, run picluster up, and move the service there"
     elif source in situation.seen:

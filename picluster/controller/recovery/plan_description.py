@@ -44,7 +44,7 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
         yield f"{join_with_and(sorted(state.left_stopped))} will be started: an unfinished command left it stopped."
     if state.former and any(rescue.source is not DataOrigin.CURRENT for rescue in decision.rescues):
         advice = f"picluster restore SERVICE --from {state.former[0]}"
-        yield f"There are also backups of {join_with_and(state.former)}. If one of these services had that name: {advice}"
+        yield f"There are also backups of {join_with_and(state.former)}. To restore a renamed service: {advice}"
     for volume, node in state.list_unknown_volumes() if decision.rescues_with_work else ():
         doubt = "If newer data was moved there, answer no and add the volume to the inventory first"
         yield f"A disk on {node} also holds the volume {volume}, which is not in this inventory. {doubt}."
@@ -81,7 +81,7 @@ def _describe_interrupted_edit(state: SurvivingState) -> Iterator[str]:
         if state.silent_nodes or state.fresh_nodes
         else ""
     )
-    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be closed{without}, keeping what was applied."
+    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be ended{without}; applied changes are kept."
     yield "The remaining steps are shown after that."
 
 
@@ -246,4 +246,4 @@ def describe_steps_after_recovery(state: SurvivingState, voters: tuple[str, ...]
             yield f"  to let {name} vote again: picluster node add {name}{vote}"
     backup = state.inventory.backup
     if backup is not None and backup.node in (*state.silent_nodes, *state.fresh_nodes):
-        yield f"  once {backup.node} runs with a new card, start its backups over: picluster backup --new-repository"
+        yield f"  once {backup.node} has a new card, start a new backup repository: picluster backup --new-repository"

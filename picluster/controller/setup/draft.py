@@ -124,9 +124,7 @@ def _render_network(draft: Draft) -> Iterator[str]:
     if draft.gateway:
         yield _render_setting("gateway", draft.gateway, "your router")
     if draft.interface:
-        yield _render_setting(
-            "interface", draft.interface, "where the Pis carry the floating address; a node may name its own"
-        )
+        yield _render_setting("interface", draft.interface, "the interface for the floating address; a node may override it")
 
 
 def _render_quorum(draft: Draft) -> Iterator[str]:
@@ -199,7 +197,7 @@ def _render_nodes(draft: Draft) -> Iterator[str]:
         if node.mac:
             yield _render_setting("mac", node.mac, node.remark)
         if node.serial:
-            yield _render_setting("serial", node.serial, "its board: the agent refuses to run under this name on another")
+            yield _render_setting("serial", node.serial, "ties this node to one board: its agent will not run on another")
 
 
 def _render_setting(key: str, value: str, remark: str = "") -> str:

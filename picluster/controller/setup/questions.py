@@ -169,7 +169,7 @@ QUESTIONS = (
     ),
     SetupQuestion(
         "--node",
-        "The Pis: a number, such as 3, or their names, optionally as in pi1=192.168.1.21",
+        "The Pis: a number, such as 3, or names, with optional addresses: pi1=192.168.1.21",
         ("nodes",),
         lambda draft: _format_answers(draft.members),
         lambda draft, line: replace_members(draft, _parse_members(line, draft.members)),

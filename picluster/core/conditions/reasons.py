@@ -137,7 +137,7 @@ SENTENCES = {
     Code.PAUSED: "paused until its lease is renewed",
     Code.LEASE_KILL: "killed by picluster because {}",
     Code.CHECK_PENDING: "it has not passed its check yet",
-    Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
+    Code.CHECKS_STOPPED: "its checks have stopped on this node: is the board hung?",
     Code.PORT_PENDING: "its port {} does not answer yet",
     Code.QUEUED: "it is waiting for other apps to start",
     Code.AWAITS_UNIT: "it is waiting for another unit (see systemctl list-jobs)",

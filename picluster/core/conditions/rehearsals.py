@@ -51,7 +51,9 @@ def judge_takeover_rehearsal(service: ServiceView, node: str) -> RehearsalVerdic
     if rehearsal is None:
         return RehearsalVerdict(Proof.PENDING, "it is being tried" if node in service.rehearsing_on else "not tried yet")
     if rehearsal.outcome is RehearsalOutcome.PASSED:
-        text = f"tried {format_duration(rehearsal.age_s)} ago, responded after {format_duration(rehearsal.ready_ms / 1_000)}"
+        text = (
+            f"rehearsed {format_duration(rehearsal.age_s)} ago, took {format_duration(rehearsal.ready_ms / 1_000)} to start"
+        )
         return RehearsalVerdict(Proof.TRIED, text, rehearsal)
     if rehearsal.outcome is RehearsalOutcome.SKIPPED:
         return RehearsalVerdict(Proof.NOT_TRIED, f"not tried because {rehearsal.cause}", rehearsal)

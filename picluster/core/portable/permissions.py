@@ -40,7 +40,7 @@ def suggest_make_private_command(path: Path) -> str:
         other_sids = " ".join(f"*{sid}" for sid in windows_security.other_readers(path))
         return f'icacls "{path}" /inheritance:r /grant:r "{owner_grant}" /remove:g {other_sids}'
     if WINDOWS_DRIVE.match(str(path.absolute())) and is_wsl2():
-        return "mv, to move the cluster's files into ~ (Windows drives have no file modes), and chmod -R go= there"
+        return "`mv` to move the cluster's files into ~ (Windows drives have no file modes), then `chmod -R go=` on them"
     return f"chmod {'700' if path.is_dir() else '600'} {shlex.quote(str(path))}"
 
 

@@ -93,7 +93,7 @@ def describe_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
 
 
 def describe_takeover(takeover: Succession) -> str:
-    """Say `pi2 takes over: tried 3 d ago, it answered after 7 s`, or `no failover: ` and the reason."""
+    """Say `pi2 takes over: rehearsed 3 d ago, took 7 s to start`, or `no failover: ` and the reason."""
     if not takeover.successor:
         return f"no failover: {takeover.hindrance or 'no node holds its address'}"
     if takeover.doubts:

@@ -76,7 +76,7 @@ def advise_on_space(cause: Reason, section: str) -> tuple[str, str]:
 def advise_on_room(volume: Volume) -> str:
     """Return what to do about data that does not fit into this volume."""
     if volume.grows or not volume.is_copied:
-        return "Free space on its Pis, or give it a larger disk (disks)"
+        return "Free up space on its Pis, or give it a larger disk with the `disks` key"
     return f"{'Increase' if volume.mirrored else 'Remove or increase'} its size in the inventory and run picluster up"
 
 

@@ -2,7 +2,7 @@
 
     picluster status                print the services, nodes and problems once
     picluster status --verbose      also print all addresses, the voters, the links and events
-    picluster status home --json    print the state of the cluster home as JSON
+    picluster status home --json    print the state of the cluster named home as JSON
 
 On a node, the command asks the local agent. On any other machine, or if you name an inventory, it listens to the
 nodes for a moment. For a live view, run `picluster watch`. See docs/guides/dashboard.md.

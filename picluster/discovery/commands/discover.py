@@ -5,11 +5,11 @@
     picluster discover home --write    save serial numbers and MACs in the inventory
 
 It uses mDNS and this machine's neighbour table. To fill that table, it sends an empty datagram to each
-address of networks with up to 256 addresses. Any machine can announce anything, so nothing is saved unless
+address on local networks of /24 or smaller. Discovery results can be spoofed, so nothing is saved unless
 you confirm or give --write, and existing values are never changed. See docs/concepts/discovery.md.
 
 Exit code 0: Pis were found, or --watch was ended; 1: none were found; 2: mDNS does not work, or the inventory
-has mistakes.
+has errors.
 """
 
 from __future__ import annotations

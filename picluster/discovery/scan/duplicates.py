@@ -35,7 +35,7 @@ def describe_contradictions(machines: Sequence[DiscoveredMachine], inventory: In
 def _describe_shared_serials(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
     for serial, group in _group_duplicates(machines, lambda machine: (machine.host.serial,)):
         names = _format_machines(group)
-        yield f"{names} announce the same serial number, {serial}, so a card was copied while in use"
+        yield f"{names} announce the same serial number, {serial}, so a card was cloned after its first boot"
 
 
 def _describe_shared_nodes(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:

@@ -106,8 +106,8 @@ def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
     holds_ms = gate_holds_ms(timing, tick)
     repeated_after_ms = timing.renewal_ms + timing.retry_ms
     part = f"tick of {tick / NS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
-    why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is retried after {repeated_after_ms} ms"
-    covers = f"the gate stays open for at least {holds_ms} ms after the last renewal, even if one is lost"
+    why_not = f"the address may be blocked {holds_ms} ms after a renewal, before the retry at {repeated_after_ms} ms"
+    covers = f"the address stays up for at least {holds_ms} ms after the last renewal, even if one is lost"
     fix = "This is safe, but a lost renewal may cause an outage of a few milliseconds: use a longer lease"
     return Finding(part, covers, why_not if holds_ms < repeated_after_ms else "", fix)
 

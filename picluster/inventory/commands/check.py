@@ -1,13 +1,13 @@
 """Check an inventory, and print its voters, the candidates of each address, the expected outage and the network
 load.
 
-    picluster check                   check the only inventory here; no Pi is contacted
+    picluster check                   check the inventory in this folder; no Pi is contacted
     picluster check home --expand     show the sections that the apps of home.toml expand to
 
-The output ends with a line for each app and service that says whether it can fail over. Every mistake is reported
-with its line and its fix. docs/reference/inventory.md lists all keys.
+The output ends by showing whether each app and service can fail over. Every error is reported
+with its line number and a fix. docs/reference/inventory.md lists all keys.
 
-Exit code 0: the inventory is valid; 2: it has mistakes.
+Exit code 0: the inventory is valid; 2: it has errors.
 """
 
 from __future__ import annotations

@@ -66,7 +66,7 @@ class Job:
         except KeyboardInterrupt:
             self._shut_down()
             progress = f"{self._runs.done} of {self._piece_count} tasks are done"
-            show_message(f"\ninterrupted: {progress}, and nothing is left on the nodes. Run the command again to resume")
+            show_message(f"\ninterrupted: {progress}, and the nodes are cleaned up. Run the command again to resume")
             raise
         finally:
             self._shut_down()

@@ -49,7 +49,7 @@ class DemoOptions(Options):
         "--picture",
         parse=Path,
         metavar="FILE",
-        help="run as with --script, and save the dashboard after the power cut as SVG",
+        help="run as with --script, and save an SVG of the dashboard after a Pi's power is cut",
     )
     animation: Path | None = option(
         "--animation", parse=Path, metavar="FILE", help="cut one Pi's power, and save the takeover as an animated SVG"

@@ -1,10 +1,10 @@
-"""Test the failover rules under seeded faults: a whole cluster in memory, with drifting clocks, a network that loses,
-delays and repeats datagrams, machines that freeze, crash and lose power, manual moves, and voter changes.
+"""Test the failover rules with reproducible random faults. It simulates a whole cluster in memory, with clock drift,
+lost, delayed and duplicated packets, freezes, crashes, power cuts, manual moves and voter changes.
 
     picluster simulate --seeds 2000              simulate 2,000 clusters, and print a summary
     picluster simulate --seed 17 --transcript    print one simulation line by line
     picluster simulate --services --seeds 100    add single-instance services
-    picluster simulate --gateway --seeds 100     simulate two nodes whose gateway breaks their tie
+    picluster simulate --gateway --seeds 100     simulate two nodes with the gateway as tie-breaker
     picluster simulate --recovery --seeds 100    lose a majority, recover, then bring the lost nodes back
 
 Two nodes must never answer for the same address or run the same single-instance service. After the last fault, every address
@@ -47,7 +47,7 @@ class SimulateOptions(Options):
     json: bool = flag("--json", help="print the report as JSON")
     seed: int | None = option("--seed", parse=int, metavar="N", help="run only the simulation with this seed")
     services: bool = flag("--services", help="also simulate services that must not run twice")
-    gateway: bool = flag("--gateway", help='simulate two nodes whose gateway breaks their tie (two_node = "gateway")')
+    gateway: bool = flag("--gateway", help='simulate two nodes with the gateway as tie-breaker (two_node = "gateway")')
     recovery: bool = flag("--recovery", help="also simulate a recovery from a lost majority")
     transcript: bool = flag("--transcript", help="print each event of the simulation; needs --seed")
 

@@ -86,7 +86,7 @@ def describe_lights_and_button() -> Iterator[str]:
     )
     yield ""
     yield "Any pattern in red can also mean a bad sensor reading; `picluster watch` shows which."
-    yield "With no amber LED, red and green light together. For other missing colours, all LEDs light; red blinks fast."
+    yield "Without an amber LED, red plus green means amber. Other missing colours light all LEDs (fast blinking for red)."
     yield from ("", "Button presses, by duration:")
     yield from format_table((stage.length_label, stage.meaning) for stage in STAGES)
 

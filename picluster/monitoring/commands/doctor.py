@@ -1,7 +1,7 @@
 """Find problems on the nodes and in the network, and show how to fix them.
 
     picluster doctor                   check all nodes, their network, and the secrets on this machine
-    picluster doctor pi2 -i home       check one node of the cluster home
+    picluster doctor pi2 -i home       check one node of the cluster named home
     picluster doctor --all             also list what is fine
     picluster doctor --report          show and save a bug report file, without secrets
     sudo picluster doctor              on a Pi without an inventory, check that Pi alone, even without a network

@@ -77,7 +77,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "boot on power",
         "boards",
-        "a smart plug cannot boot a Pi that waits for its button",
+        "a smart plug cannot boot a Pi that is set to wait for its power button",
         system_checks.check_boot_on_power,
     ),
     # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -131,7 +131,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "firewall", "network", "agents that cannot reach each other cannot form a majority", network_checks.check_firewall
     ),
-    Check("clients", "network", "an app's own check does not go through the firewall", network_checks.check_client_ways),
+    Check("clients", "network", "an app's own check bypasses the firewall", network_checks.check_client_ways),
     Check(
         "NetworkManager", "network", "some of its settings remove floating addresses", system_checks.check_network_manager
     ),
@@ -146,7 +146,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "DHCP",
         "floating addresses",
-        "a floating address in its range may be given to another machine",
+        "a floating address in the DHCP range may be given to another machine",
         network_checks.check_dhcp_range,
     ),
     Check(

@@ -244,7 +244,7 @@ def check_packet_loss(examined: ExaminedNode, _evidence: Evidence) -> Iterator[F
     if lost_percent is None:
         return
     if lost_percent >= LOSSY_PERCENT:
-        fix = "Use a cable instead of Wi-Fi, or try another cable; picluster tune recommends a lease for this loss"
+        fix = "Use a cable instead of Wi-Fi, or try another cable; picluster tune finds a lease that tolerates this loss"
         yield warning(f"{lost_percent} % of the datagrams sent to it by one node are lost", fix)
     else:
         yield good("almost no datagrams to it are lost")

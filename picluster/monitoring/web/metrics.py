@@ -132,7 +132,7 @@ def _build_takeover_metrics(snapshot: ClusterSnapshot, make_labels: Callable[...
         for name, verdict in verdicts.items()
         for proof in Proof
     ]
-    yield _make_gauge("takeover_proof", "Whether the successor's rehearsal of this app has this result.", proofs)
+    yield _make_gauge("takeover_proof", "Whether this app's rehearsal has the result given in the proof label.", proofs)
     rehearsals = {
         make_labels(app=name): verdict.rehearsal
         for name, verdict in verdicts.items()

@@ -46,7 +46,7 @@ def create_receiver(kind: Kind, cluster: str, taken_names: Collection[str], opti
     Raises PiclusterError if the options or answers are invalid.
     """
     if options.server and (kind is not Kind.NTFY or options.secret_file):
-        raise PiclusterError("--server is for a new ntfy topic. Omit it, or omit both the kind and --secret-file")
+        raise PiclusterError("--server is only for a new ntfy topic; it cannot be used with another kind or --secret-file")
     if options.name and (options.name in taken_names or not NAME.fullmatch(options.name)):
         raise PiclusterError(f"the name {options.name!r} is taken or invalid. Use only letters a-z, digits and -")
     default_names = (f"{kind.value}-{number}" if number > 1 else kind.value for number in itertools.count(1))

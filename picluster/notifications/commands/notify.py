@@ -1,8 +1,8 @@
 """Get a message when something fails, and when it recovers.
 
-    picluster notify -i home    check that the cluster home can reach its receivers
+    picluster notify -i home    check that the cluster named home can reach its receivers
 
-A receiver's URL is a secret, so it is asked for or read from a file. `add` and `remove` update the nodes as
+A receiver's URL is a secret, so you enter it at a prompt or in a file. `add` and `remove` update the nodes as
 `picluster up --only packages,agent` does. See docs/guides/notifications.md.
 
 Exit code 0: healthy; 1: a node or a receiver has a problem; 2: the command failed.
@@ -46,7 +46,7 @@ The kinds of receivers are:
     ntfy       an ntfy topic, with a QR code for your phone (default)
     webhook    any URL that accepts JSON
     apprise    email, Telegram and a hundred more
-    ping       a URL that raises an alarm when all Pis are silent
+    ping       a heartbeat monitor, such as Healthchecks, that alerts you if the pings stop
 
 The command saves the receiver with the cluster's secrets, updates the nodes, and sends a test message.
 {GUIDE}"""

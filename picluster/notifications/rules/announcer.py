@@ -119,7 +119,7 @@ class Announcer:
             title = f"{title} (repeatedly)"
             details.insert(
                 0,
-                f"{times} times within an hour. The next message follows once it is stable for {format_duration(STABLE_S)}",
+                f"{times} times within an hour. The next message follows after it is stable for {format_duration(STABLE_S)}",
             )
         new_entries = self._make_open_entries([timed, *siblings, *explained])
         new_entries[0] = replace(new_entries[0], begins_s=begins_s[-FLAPPING_TIMES:], flapping=bool(times))

@@ -186,7 +186,7 @@ def judge_certificate_expiries(expiries: Iterable[Expiry], wall_s: float) -> Ite
             verb = "expires" if left_s > 0 else "expired"
             title = f"The certificate for {expiry.site} {verb} on {format_utc_date(expiry.ends_s)}"
             severity = Severity.BAD if left_s < URGENT_S else Severity.WARNING
-            advice = "If it is your own, first put a new one in the secrets folder. Renew it: picluster up"
+            advice = "If you supplied it yourself, first replace it in the secrets folder. To renew it: picluster up"
             yield Alert(key, title, CLOCK_S, severity, "Browsers reject a site whose certificate has expired", advice)
         else:
             yield Alert(key, f"The certificate for {expiry.site} is valid until {format_utc_date(expiry.ends_s)}", CLOCK_S)

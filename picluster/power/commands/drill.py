@@ -4,15 +4,15 @@
     picluster drill --address web -y    test the address web, without asking
     picluster drill immich              crash the node that runs immich, and show the phases of its outage
     picluster drill --dry-run           only check that a drill is possible
-    picluster drill --by sysrq          force a reboot, even if the node has a smart plug
+    picluster drill --by sysrq          crash the kernel instead of cutting the power at a smart plug
     picluster drill --history           show earlier results
 
 If the node has a smart plug, its power is cut and restored afterwards. Otherwise its kernel reboots
 immediately. Services are not stopped first. The drill is refused if no other node could take over. It is also
 refused if the cluster already has problems, unless you give --force. See docs/guides/takeovers.md.
 
-Exit code 0: the outage was within the limit and the node is back; 1: the outage was too long or unclear, or the
-node is not back; 2: nothing was done.
+Exit code 0: the outage was within the limit for your lease and the node is back; 1: the outage was too long, the
+measurement was inconclusive, or the node is not back; 2: nothing was done.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
     names: tuple[str, ...] = words(
         "SERVICE",
         completes=Completion.INVENTORIES,
-        help="the app or service to measure; you can put an inventory name before it (default: the first that can move)",
+        help="the app or service to measure (default: the first that can move); an inventory name may precede it",
     )
     address: str | None = option(
         "--address",

@@ -5,7 +5,7 @@
     picluster power pi1,pi2 off        cut the power of both at once; unsaved data is lost
     picluster power pi1 on             turn pi1 on
 
-The command waits until the device confirms. It needs --force to switch off voters that the majority depends on,
+It waits for the outlet to report its new state. It needs --force to switch off voters that the majority depends on,
 and a separate confirmation to switch off the machine you are on. For a clean shutdown, use `picluster shutdown`. See
 docs/guides/power.md.
 

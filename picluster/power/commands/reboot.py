@@ -3,8 +3,8 @@
     picluster reboot --rolling     reboot all nodes, one after the other
     picluster reboot pi2           reboot only pi2
 
-With --rolling, nodes that do not vote go first, and holders of addresses last. Each has to be back, with its services,
-before the next one; otherwise the others are not rebooted. See docs/guides/up.md.
+With --rolling, nodes that do not vote go first, and holders of addresses last. Each node and its services must be back
+before the next reboots; if not, the remaining nodes are skipped. See docs/guides/up.md.
 
 Exit code 0: all nodes are back; 1: only some; 2: none.
 """

@@ -169,7 +169,7 @@ class ServiceResult:
         if not floating.once:
             return Advice(f"A lease below {lease_ms} ms shortens it. Find the shortest safe one", "picluster docs tune")
         if floating.fence and self.away.parts_ms.get(OutagePhase.ADDRESS, 0.0) < self.timing.slack_ms:
-            return Advice("The plug was already faster than the lease, so no setting shortens it.")
+            return Advice("Fencing was already faster than waiting for the lease, so no setting shortens it.")
         if floating.fence:
             return Advice(
                 "It seems to have waited for the lease despite fence = true. See what the plug did", "picluster events"

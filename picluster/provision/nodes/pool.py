@@ -152,7 +152,7 @@ class NodePool:
 
     def _refuse_if_closed(self) -> None:
         if self._closed:
-            raise AccessError("the program ended before it was connected to the node")
+            raise AccessError("this command ended before it could connect to the node")
 
 
 @frozen_dataclass

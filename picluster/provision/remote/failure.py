@@ -8,7 +8,7 @@ NO_SPACE_ADVICE = "there is no space left; free up some (picluster doctor shows 
 ADVICE_BY_ERRNO = {
     errno.ENOSPC: NO_SPACE_ADVICE,
     errno.EDQUOT: NO_SPACE_ADVICE,
-    errno.EROFS: "the file system is read-only: an overlay, or a card that is write-protected or failing (check dmesg)",
+    errno.EROFS: "the file system is read-only; check for an overlay, or a write-protected or failing card (see dmesg)",
     errno.EIO: "input/output error; the card may be failing (check dmesg)",
 }
 

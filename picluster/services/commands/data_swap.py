@@ -122,6 +122,6 @@ def bring_address_to_volume(cluster: Cluster, volume: Volume, address: str, targ
         holder = target_node if cluster.wait_until_held(address, target_node) else None
     if holder not in volume.nodes:
         raise PiclusterError(
-            f"{target_node or 'a node with the volume'} does not get the address {address}. See picluster services"
+            f"{target_node or 'a node with the volume'} did not take over the address {address}. See picluster services"
         )
     return str(holder)

@@ -7,7 +7,7 @@
 It also works while the service is stopped or has failed. The file keeps its owner and mode, and is not replaced if the
 service has changed it meanwhile. See docs/guides/volumes.md.
 
-Exit code 0: done; 1: saved, but the service does not run; 2: nothing was saved.
+Exit code 0: done; 1: saved, but the service is not running; 2: nothing was saved.
 """
 
 from __future__ import annotations

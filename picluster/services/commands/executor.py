@@ -1,4 +1,4 @@
-"""Run the executor in the foreground, as root. This daemon starts and stops the services with run = "once".
+"""Run the executor in the foreground, as root. This daemon starts and stops single-instance services (run = "once").
 
     picluster executor      run the daemon in this terminal, on a node
 

@@ -72,7 +72,7 @@ class KeptOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption):
         "--into",
         metavar="VOLUME",
         help="make --restore put the data into this volume (default: the volume that it came from). "
-        "For container files from outside the mounts, a path such as /data restores only that directory",
+        "For a container's writable layer, give a path such as /data to restore only that directory",
     )
     any_version: bool = flag(
         "--any-version", help="allow --restore even if the data was written by a later version of the service"

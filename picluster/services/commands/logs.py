@@ -1,4 +1,4 @@
-"""Show the log of an app or service, or those of the agents.
+"""Show the logs of an app, a service or the agents.
 
     picluster logs immich       show the log of an app or service, from all nodes on which it has run
     picluster logs              show the logs of the agents of all nodes
@@ -46,7 +46,7 @@ class LogsOptions(InventoryOption, LogOptions):
     names: tuple[str, ...] = words(
         "NAME",
         completes=Completion.NODES,
-        help="the app or service to show logs for, or nodes for their agents' logs (default: all nodes)",
+        help="an app or service, or the nodes whose agent logs to show (default: all nodes)",
     )
 
 

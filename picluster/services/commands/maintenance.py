@@ -5,7 +5,7 @@
     picluster maintenance off           end maintenance on all nodes
 
 Services keep running and are still monitored, and you can control them with systemctl. If a node loses a
-lease, its services with run = "once" are still stopped. See docs/guides/services.md.
+lease, its single-instance services (run = "once") are still stopped. See docs/guides/services.md.
 """
 
 from __future__ import annotations

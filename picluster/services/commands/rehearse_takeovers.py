@@ -77,7 +77,7 @@ def fetch_rehearsal_lines(session: Session, failure: Rehearsal) -> Sequence[str]
     outcome = send_quietly(session.pool, nodes, GetRehearsalLines(failure.subject), READ_S).get(failure.node)
     if outcome is None or outcome.value is None:
         cause = outcome.failure if outcome else "the inventory has no such node"
-        show_message(f"! the last lines of {failure.subject} cannot be read on {failure.node}: {cause}")
+        show_message(f"! the rehearsal output of {failure.subject} cannot be read on {failure.node}: {cause}")
         return ()
     return outcome.value
 

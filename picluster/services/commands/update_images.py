@@ -90,8 +90,8 @@ class UpdateOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption
     to: str | None = option(
         "--to",
         metavar="TAG",
-        help="change the image to this tag; `newest` selects the newest tag of each major version in use "
-        "(default: ask at a terminal, and otherwise keep the tags)",
+        help="change the image to this tag; `newest` selects the newest tag within each image's major version "
+        "(default: ask; without a terminal, keep the current tags)",
     )
 
 

@@ -298,7 +298,7 @@ def _list_container_notes(service: Service, container: Container, image: NodeIma
         problem = f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
         yield f'{problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
     if container.ready == IMAGE_CHECK and not image.health and image is not UNKNOWN:
-        yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits for it. Set a command in `ready`"
+        yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits until it is ready. Set a command in `ready`"
     if container.limits.memory_mb and not context.has_memory_accounting:
         yield f"the memory limit of {service.name} has no effect until memory accounting is enabled. See picluster doctor"
 

@@ -19,7 +19,8 @@ class ChangeOwnAddress(SoftwareRequest[tuple[str, ...]]):
 
     def read(self, reply: Reply) -> tuple[str, ...]:
         if reply.problem.startswith("TypeError: recall()"):  # that of 0.7.0 takes no address
-            raise ProvisionError("its release would restore its network settings without a trial. Run picluster upgrade")
+            problem = "it runs an older release that would restore its network settings without testing them"
+            raise ProvisionError(f"{problem}. Run picluster upgrade")
         reply.check()
         return reply.lines
 

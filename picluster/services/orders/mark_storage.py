@@ -35,14 +35,15 @@ def store_marks(agents: Agents, apps: Sequence[str], place: AppPlace, host: str,
     """
     snapshot = agents.fetch_snapshot()
     if not snapshot.quorum.is_held:
-        raise ControlError(f"too few Pis are online to record where to run {join_with_and(apps)}. See picluster status")
+        problem = f"too few Pis are online to record whether Docker or picluster runs {join_with_and(apps)}"
+        raise ControlError(f"{problem}. See picluster status")
     number = max([int(wall_s), *(mark.number + 1 for mark in collect_marks(snapshot).values())])
     marks = [AppMark(app, place, host, number) for app in apps]
     agents.ask(None, MarkApps(tuple(apps), place.value, str(number), host))
     snapshot = agents.wait(lambda snapshot: _are_stored(snapshot, marks), CARD_S)
     if not _are_stored(snapshot, marks):
         raise ControlError(
-            f"too few Pis have recorded on their cards where to run {join_with_and(apps)}. See picluster doctor"
+            f"too few Pis have recorded on disk whether Docker or picluster runs {join_with_and(apps)}. See picluster doctor"
         )
     return marks
 

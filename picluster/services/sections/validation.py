@@ -37,7 +37,7 @@ def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held
                 f"Use a path under /dev, such as devices = {DEVICES_EXAMPLE}",
             )
     if spec.is_rehearsed and spec.run is not RunMode.ONCE:
-        section.add("rehearse", "a service that runs everywhere is not started by a takeover", "Delete it")
+        section.add("rehearse", "a service that runs everywhere has no takeover to rehearse", "Delete it")
     if spec.restart and not spec.has_restart_policy:
         section.add("restart", "this key is only for an app's containers that are not oneshot", "Delete it")
     elif spec.restart and not RESTART.fullmatch(spec.restart):
@@ -59,7 +59,8 @@ def _check_container(section: Table, spec: ServiceSpec, container: Container) ->
         )
     for key, value in {"ready": container.ready, "check": spec.check, "ports": spec.ports, "dump": spec.dump}.items():
         if container.oneshot and (value or key in section):
-            section.add(key, "a oneshot container has already exited when this is needed", f"Delete either {key} or oneshot")
+            problem = "this key needs a container that keeps running, but a oneshot container exits"
+            section.add(key, problem, f"Delete either {key} or oneshot")
     if container.network_owner and (spec.ports or "ports" in section):
         section.add("ports", "it has no network of its own", f"Move the ports to [services.{container.network_owner}]")
     for name, text in container.environment:

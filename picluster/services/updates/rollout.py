@@ -168,7 +168,7 @@ class Rollout:
             outcome.is_tried = any(self._fetch_installed_digest(group, name) in digests for name in other_nodes)
             if follows or (other_nodes and not outcome.is_tried) or not nodes:
                 fix = f"Run this again and include {' and '.join(other_nodes)}" if other_nodes else "Run this again"
-                outcome.failure = f"{outcome.subject} is unchanged because no node has tried it. {fix}"
+                outcome.failure = f"{outcome.subject} is unchanged because no node has tried the change. {fix}"
         if outcome.failure:
             self.send_each(untried_nodes, FinishUpdate(group.name, outcome.id, Conclusion.OLD))
             return
@@ -399,5 +399,5 @@ def describe_failure(
     remarks = [f"{' and '.join(outcome.updated)} kept the new version, which works there"] if outcome.updated else []
     if result.verdict is Verdict.UNDONE and not outcome.reloads and (users := list_data_users(inventory, group)):
         fate = "may have been rolled back" if result.unsaved or group.outside else "was rolled back"
-        remarks.append(f"Anything that {' and '.join(users)} wrote to it during the trial {fate} with its data")
+        remarks.append(f"Anything that {' and '.join(users)} wrote to {names} during the trial {fate} too")
     return "\n".join([text, *(f"| {line}" for line in result.lines), *remarks])

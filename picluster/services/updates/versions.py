@@ -238,7 +238,8 @@ def _collect_layout(services: Sequence[Service]) -> object:
 
 def _describe_risks(goes_back: Sequence[str], untried: Collection[VersionPart]) -> Iterator[str]:
     if goes_back:
-        yield f"{', '.join(goes_back)} reverts to an earlier version. If another computer has newer files, copy them here"
+        advice = "If you updated it from another computer, copy that inventory folder here first"
+        yield f"{', '.join(goes_back)} reverts to an earlier version. {advice}"
     if untried:
         yield f"{' and '.join(sorted(part.service for part in untried))} gets its new image without a trial"
 

@@ -58,7 +58,7 @@ def _render_page_lines(roots: Mapping[str, RootCertificate]) -> Iterator[str]:
     yield f"<title>Certificates</title><style>{STYLE}</style></head><body>"
     yield "<h1>Open your home sites without a warning</h1>"
     if not roots:
-        yield "<p>There is nothing to install: they have certificates from elsewhere.</p></body></html>"
+        yield "<p>There is nothing to install: your sites use certificates from another issuer.</p></body></html>"
         return
     yield "<p>Install this certificate once on each phone and laptop. It is only valid for your home's names.</p>"
     for domain, root in roots.items():

@@ -1,7 +1,7 @@
 """Show and manage replicated service data: which copy of a volume is in use, and how old the others are.
 
     picluster volumes                           show the copies on all nodes
-    picluster volumes check pages --node pi2    look for damage in pi2's copy of the volume pages
+    picluster volumes check pages --node pi2    check pi2's copy of the volume named pages for corruption
 
 Each subcommand acts on one node's copy. Run it there as root, or choose the node with --node.
 See docs/guides/volumes.md.
@@ -43,7 +43,7 @@ class ListOptions(InventoryOption, JsonOption):
     node: str | None = option(
         "--node",
         completes=Completion.NODES,
-        help="act on this node's copy (default: the node you are on; from another machine, the list shows all nodes)",
+        help="the node whose copy to act on (default: the node you are on; when listing from elsewhere, all nodes)",
     )
 
 
@@ -159,9 +159,9 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "check",
-        "read a node's whole copy now, to find damage",
+        "read a node's whole copy now to check it for corruption",
         "This also happens weekly. A mirror is checked on the node where it is in use.\n\n"
-        "    picluster volumes check pages --node pi2    list the damage in pi2's copy",
+        "    picluster volumes check pages --node pi2    report any corruption in pi2's copy",
     ),
     _build_action(
         "discard",
@@ -172,7 +172,7 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "move",
-        "move a node's copy from its card to the disk set in the inventory",
+        "move a node's copy from its card to the disk specified in the inventory",
         "Stop the service first, or move it to another node. A mirror cannot be moved.\n\n"
         "    picluster volumes move pages --node pi1    move pi1's copy to its SSD",
     ),

@@ -59,7 +59,7 @@ class MajorityRecord:
         turn = max(before.turn, least_turn, first_turn(epoch)) + 1
         identity = before.identity or new_identity()
         if supersedes(epoch_of(turn), epoch):
-            raise VolumeWaitsError(f"waits for the inventory of epoch {epoch_of(turn)}, from a recovery. Run picluster up")
+            raise VolumeWaitsError(f"waits for the post-recovery inventory (epoch {epoch_of(turn)}). Run picluster up")
         writer = RecordWriter(self._node.name, turn, before.current, identity, before.floor)
         self.write(volume, writer, before.current)
         return writer

@@ -50,7 +50,7 @@ class MirrorComparison:
         sync, when the copies are meant to be equal.
         """
         if self._node.disks.state(self._volume).role != "Primary":
-            raise VolumeError("a mirror is checked on the node where it is in use")
+            raise VolumeError("a mirror can only be checked on the node where it is in use")
         for block in range(self._file.count_blocks()):
             digests = self._read_digests(block)
             local_digest, peer_digest = digests

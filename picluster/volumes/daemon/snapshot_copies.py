@@ -546,7 +546,8 @@ class SnapshotCopies:
         """Delete this node's outdated copy at a user's request, even if it is the only one beside the data in use. Raises
         VolumeError."""
         if not self._receiving[volume.name].acquire(blocking=False):
-            raise VolumeError("a copy is arriving and may still fit. See picluster volumes and try again later")
+            problem = "a new copy is being received, and may fit without deleting the old one"
+            raise VolumeError(f"{problem}. See picluster volumes and try again later")
         try:
             self._node.files.prepare(volume)
             self._delete_outdated_copy(volume, least_others=1)

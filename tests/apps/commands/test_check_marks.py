@@ -207,9 +207,7 @@ def test_up_is_not_advised_for_a_mere_tool_for_docker(desk, capsys, socket, step
     assert [words for words in ("services remove tool", "picluster up", "podman.socket") if words in output] == [step]
 
 
-@pytest.mark.parametrize(
-    ("port", "words"), [("3001:3000", "set it up at port 3001"), ("53:53", "but a new dns can be set up")]
-)
+@pytest.mark.parametrize(("port", "words"), [("3001:3000", "set it up at port 3001"), ("53:53", "but dns needs port")])
 def test_a_setup_page_is_named_where_it_is_open(desk, capsys, port, words):
     write_service(desk, f"image: adguard/adguardhome, ports: ['{port}']", app="dns")
     assert main(["services", "add", "./dns", "--yes"]) == 0

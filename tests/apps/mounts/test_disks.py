@@ -107,7 +107,7 @@ def test_a_disk_that_is_left_lacks_the_folders_that_were_copied(desk, monkeypatc
     answer_with(monkeypatch, "leave")
     assert main(["services", "add", "./saver", "--set=address=192.168.1.61", "--set=nodes=pi1,pi2"]) == 0
     assert read_shares(desk) == ["/mnt/disk"]
-    assert "It will miss new data from notes" in capsys.readouterr().out
+    assert "New data from notes goes to a volume" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

@@ -103,7 +103,7 @@ def test_the_proxy_serves_until_its_last_route_has_moved(pi, sites, apps, stoppe
     assert group_apps_behind_retiring_proxies(inventory, pi.list_members(apps)) == ([] if need else [set(apps)])
     proxy = OldProxy(inventory, pi.list_members(apps))
     plan = " ".join(proxy.describe_move())
-    assert (need or "is retired") in plan
+    assert (need or "is stopped once") in plan
     assert (f"will be served at {DOOR}, not at {OLD}" in plan) is bool(need)
     proxy.retire()
     assert pi.read_state() == (WITH_PROXY if need else WITH_DOOR)

@@ -32,5 +32,5 @@ def add_wiki(address="web", nodes='["pi1", "pi2"]', keep='keep = "10 s"'):
 )
 def test_a_move_of_the_address_is_announced(edit, why):
     verdict = edit.verdict()
-    expected = f"app restarts on another node, with the address web: wiki cannot start on pi2 because {why}"
+    expected = f"app restarts on another node when the address web moves: wiki cannot start on pi2 because {why}"
     assert (verdict.refusals, [text for text in verdict.notices if "restarts" in text]) == ((), [expected] if why else [])

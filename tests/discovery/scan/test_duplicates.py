@@ -40,7 +40,7 @@ def test_what_is_as_it_should_be_raises_no_doubt() -> None:
         (
             [fresh("pi4", 24, "pi4", "4"), fresh("attic", 25, "pi5", "4")],
             "attic (192.168.1.25) and pi4 (192.168.1.24) announce the same serial number, 4, "
-            "so a card was copied while in use",
+            "so a card was cloned after its first boot",
         ),
         (
             [fresh("pi4", 24, "pi4", "4"), fresh("raspberrypi", 25, "pi4", "5")],

@@ -55,7 +55,7 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
     said = stage.picluster(
         "new", "home", answers=[*[(r"\]: $", "")] * 3, (r"\]: $", f"web={WEB}"), *[(r"\]: $", "")] * 2]
     ).text
-    assert "The Pis: a number, such as 3, or their names, optionally as in pi1=192.168.1.21 [pi1 pi2 pi3]" in said
+    assert "The Pis: a number, such as 3, or names, with optional addresses: pi1=192.168.1.21 [pi1 pi2 pi3]" in said
     assert (stage.desk / "home.toml").read_text().count("\nmac = ") == 3
     assert "Your router, such as 192.168.1.1 [10.77.0.1]" in said
     before = stage.snapshots()

@@ -54,7 +54,7 @@ def test_it_fits_the_terminal_and_its_encoding(part, width):
     [
         (HOME, 5_000, 4_500, f"[addresses.home] from 5000 to {SHORTEST_ONCE_LEASE_MS}", "shortest"),
         (HOME, SHORTEST_ONCE_LEASE_MS, 1_800, "Fencing", "lease_ms"),
-        (replace(HOME, fence=True), 5_000, 1_800, "plug was already faster", "lease_ms"),
+        (replace(HOME, fence=True), 5_000, 1_800, "Fencing was already faster", "lease_ms"),
         (replace(HOME, fence=True), 5_000, 5_000, "despite fence", "lease_ms"),
         (HOME, 4_000, 9_000, "picluster events", "lease_ms"),
         (WEB, 160, 140, "picluster docs tune", "Fencing"),

@@ -91,7 +91,7 @@ def test_an_image_without_a_registry_is_one_of_docker_hub(written, whole):
         ('image = "a"\nvolumes = ["home:config"]', "volumes", "home:/config"),
         ('image = "a"\nvolumes = ["/a/../b:/b"]', "volumes", "is not a path"),
         ('image = "a"\nvolumes = ["home/../etc:/b"]', "volumes", "is not a folder"),
-        ('image = "a"\noneshot = true\nready = ["true"]', "ready", "has already exited"),
+        ('image = "a"\noneshot = true\nready = ["true"]', "ready", "a oneshot container exits"),
         ('unit = "a"\noneshot = true', "oneshot", "only to containers"),
         ('image = "a"\nenvironment = { "A B" = "1" }', "environment", "letters, digits"),
     ],

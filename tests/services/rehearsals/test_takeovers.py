@@ -166,7 +166,7 @@ def test_a_pi_that_has_failed_stands_back_only_for_a_better_one(tmp_path, third,
         "tried": (
             PASSES,
             "SAFE",
-            "if this Pi fails, pi2 takes over: tried 111 s ago, responded after 7 s",
+            "if this Pi fails, pi2 takes over: rehearsed 111 s ago, took 7 s to start",
             "tried",
             Severity.INFO,
         ),

@@ -39,7 +39,7 @@ def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
     )
     assert ("The data of db was not rolled back" in undo(inventory, "wiki")) is is_used
     assert ("was rolled back" in undo(inventory, "wiki")) is not is_used
-    assert ("Anything that wiki wrote to it" in undo(inventory, "db")) is is_used
+    assert ("Anything that wiki wrote to db" in undo(inventory, "db")) is is_used
     assert "wiki" not in undo(inventory, "db", Verdict.REFUSED)
 
 

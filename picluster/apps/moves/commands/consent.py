@@ -12,7 +12,7 @@ from picluster.core.texts.amounts import join_with_and
 
 class AcceptDifferencesOption(Options):
     accept_differences: bool = flag(
-        "--accept-differences", help="keep a migration or export even if an app responds differently; --yes is not enough"
+        "--accept-differences", help="do not roll back if an app responds differently once migrated; not implied by --yes"
     )
 
 

@@ -173,8 +173,8 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
         show_lines(f"  To also restore the previous host name and SSH settings of {host.node}: picluster reset {host.node}")
     if outdated_nodes := list_nodes_without_marks(snapshot):
         show_lines(
-            f"! the release on {join_with_and(outdated_nodes)} forgets this export if all Pis are turned off. Run "
-            "picluster upgrade"
+            f"! picluster on {join_with_and(outdated_nodes)} is too old to remember this export if all Pis are turned off. "
+            "Run picluster upgrade"
         )
     return 0
 
@@ -189,7 +189,7 @@ def _find_returning_address(inventory: Inventory, host: DockerHost, staying: Seq
 def _describe_left_timers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
     for app in apps:
         if timers := ", ".join(timer.name for timer in apps_of(inventory)[app].timers):
-            yield f"! The timers of {app} are not exported: {timers}. Any crontab lines for it work again"
+            yield f"! The timers of {app} are not exported: {timers}. Any old cron jobs for it on the Docker host work again"
 
 
 def _warn_of_stopped_name_servers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:

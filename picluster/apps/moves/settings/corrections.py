@@ -95,7 +95,7 @@ class Correction:
         has_surplus = key == "environment" and any(name not in values and name not in pairs for name in names)
         if has_surplus and service.pop("env_file", None):
             self.notes.append(
-                f"{container.part} lists its variables instead of using env_file, which has more than Docker's container"
+                f"{container.part} lists its variables instead of using env_file, which sets some that the container lacks"
             )
         if has_surplus or has_variable_names:
             pairs = {name: value for name, value in pairs.items() if "$" not in name}

@@ -87,7 +87,7 @@ def asked_line() -> str:
     normalized = re.sub("[\u2010-\u2015\u2212]", "-", entered).lower()
     words = (normalized if all(map(GENERATED_WORD.fullmatch, normalized.split())) else entered).split()
     if len(words) != 2:
-        raise BackupError(f"the password is two words separated by a space, but you entered {len(words)}. Try again")
+        raise BackupError(f"the password must be two words, not {len(words)}, separated by a space. Try again")
     return " ".join(words)
 
 

@@ -153,7 +153,7 @@ class Updater:
                     update, "was interrupted, so the earlier version and its data were restored", is_undone=True
                 )
         if is_mixed and not is_tried:
-            text = "reached only some of its volumes, so the later version runs on data of different ages. Check its data"
+            text = "reached only some of its volumes, so the later version runs on a mix of old and new data. Check it"
             self._announce_outcome(update, text, is_undone=True)
         return True
 
@@ -211,7 +211,8 @@ class Updater:
         update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
             if update.data_from:
-                raise ProvisionError("there is no room to keep the current data. Free up space, or add --keep-data")
+                problem = "the current data cannot be set aside: it is too large, or the disk is too full"
+                raise ProvisionError(f"{problem}. To roll back only the version, add --keep-data")
             if not options.unsaved and (problem := self._back_up(services, unsaved)):
                 return TrialResult(Verdict.UNSAVED, problem, unsaved=unsaved)
             consequence = "a rollback could not restore it" if options.unsaved else "it was backed up first"

@@ -112,7 +112,7 @@ def _copy_by_docker(host: DockerHost, shell: Shell, volume: Volume, layer: Movin
     with copy_into_container(host, layer.container) as write:
         send(shell, PackFolder(volume, layer.pair.folder, without), lambda line: write(base64.b64decode(line)))
     if any(entry.kind == b"c" for entry in send(shell, ListFolder(volume, layer.pair.folder, without)).values()):
-        show_message(f"! {layer.container.name} has deleted files from its image. They will reappear on this Docker host")
+        show_message(f"! Image files that were deleted in {layer.container.name} will reappear on this Docker host")
 
 
 def _has_same_image(host: DockerHost, layer: MovingLayer, installed: InstalledImage) -> bool:
