@@ -109,7 +109,7 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
                 f" {volume.path} {'starts empty' if volume in rescue.emptied else 'is kept'}." for volume in rescue.kept
             )
             backup = _describe_backup(state, rescue.version)
-            return f"it is restored on {node} from {backup}. Later changes are lost.{unrestored}"
+            return f"it is restored on {node} using {backup}. Later changes are lost.{unrestored}"
         case DataOrigin.BACKUP:
             return f"it waits until {node} is set up and can list the backups. You will then be asked again."
         case DataOrigin.EMPTY:

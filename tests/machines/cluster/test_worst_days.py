@@ -153,7 +153,7 @@ def two_pis_die(owner):
     before = inventory.read_text()
     said = owner.asks("recover --dry-run", 0)
     assert "diary: it continues with the copy on pi3 from" in said
-    assert "album: it is restored on pi3 from the backup of" in said
+    assert "album: it is restored on pi3 using the backup from" in said
     assert inventory.read_text() == before
     assert "✓ pi3 is serving alone" in owner.types("recover")
     assert (owner.note("diary"), owner.note("album")) == ("february", "photos")
