@@ -31,7 +31,7 @@ def warn_of_much_data(data_bytes: int) -> list[str]:
     """Return a warning line if this much data may not fit on a Pi's card, or else an empty list."""
     if data_bytes < LARGE_BYTES:
         return []
-    fix = "If it does not, list the large folders in shares, or give them a disk: picluster docs compose"
+    fix = "If it does not, add the large folders to `shares`, or give them a disk: picluster docs compose"
     return [f"! Its {format_size(data_bytes)} of data must fit on each of its Pis. {fix}"]
 
 

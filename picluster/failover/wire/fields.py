@@ -69,7 +69,7 @@ def write_optional_name(name: str) -> bytes:
     characters."""
     encoded = name.encode()
     if len(encoded) > LONGEST_NAME or _CONTROLS.search(name):
-        raise ValueError(f"{name!r} is not a name: at most {LONGEST_NAME} bytes, and no control characters")
+        raise ValueError(f"invalid name {name!r}: at most {LONGEST_NAME} bytes, and no control characters")
     return bytes((len(encoded),)) + encoded
 
 

@@ -72,7 +72,7 @@ def _read_service(section: Table, parts: Mapping[str, ServiceSpec]) -> str:
         return ""
     container = parts[part].container
     if container and container.oneshot and "service" in section:
-        section.add("service", f"{part} exits after its work, so nothing can run in it", "Use a service that keeps running")
+        section.add("service", f"{part} is one-shot, so commands cannot run in it", "Use a service that keeps running")
     return parts[part].name
 
 

@@ -31,7 +31,7 @@ class Verdict:
     """These routes of each app are no difference, since the owner has chosen that. The report still names them."""
 
     def describe(self, app: str) -> str:
-        """Return the app's evidence for the report, such as `away for 12 s; 2 mounts and 1 route are as before`.
+        """Return the app's evidence for the report, such as `down for 12 s; 2 mounts and 1 route are unchanged`.
 
         Routes that stay closed are named at the end.
         """
