@@ -54,7 +54,7 @@ class InstalledServices:
         try:
             loaded = load_installed(text)
         except InventoryError as error:
-            fix = "Run picluster up without a name" if self.edited else WITH_EDITS_ADVICE
+            fix = "Run picluster up without an app name" if self.edited else WITH_EDITS_ADVICE
             raise PiclusterError(f"the services on the Pis do not match this inventory:\n{error}\n{fix}") from error
         settings = (*loaded.settings, *apps_of(inventory).values())
         return replace(loaded, settings=settings), text.encode(errors="surrogateescape")

@@ -373,7 +373,7 @@ class UpRun:
             names, (outcome.value for outcome in outcomes if outcome.value), inventory, content
         )
         if not any(outcome.value and outcome.value.inventory for outcome in outcomes):
-            raise PiclusterError("none of the reachable Pis is set up yet. Run picluster up without a name")
+            raise PiclusterError("none of the reachable Pis is set up yet. Run picluster up without an app name")
         return installed
 
     def _read_inventory(self) -> tuple[Inventory, bytes]:

@@ -73,9 +73,7 @@ class TaskOptions(Options):
     )
     arg_file: tuple[str, ...] = repeated("-a", "--arg-file", metavar="FILE", help="read inputs from this file")
     null: bool = flag("-0", "--null", help="inputs in files end with a NUL instead of a newline")
-    basefile: tuple[str, ...] = repeated(
-        "--basefile", "--bf", metavar="FILE", help="send this file to the node with every task"
-    )
+    basefile: tuple[str, ...] = repeated("--basefile", "--bf", metavar="FILE", help="send this file along with every task")
 
     def build_parallel_arguments(self) -> list[str]:
         """Return the options that GNU parallel gets as they are."""

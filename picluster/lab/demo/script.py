@@ -56,7 +56,7 @@ SCENES = (
     Scene("cut", "power cut: {holder} goes dark", moves=True),
     Scene("return", "recovery: {other} boots again", moves=False),
     Scene("partition", "partition: {holder} is cut off", moves=True, needs=Fault.PARTITION),
-    Scene("service", "power cut: {runner}'s service", moves=True),
+    Scene("service", "power cut: {runner} (service)", moves=True),
     Scene("freeze", "freeze: {holder}'s agent hangs", moves=True, needs=Fault.FREEZE),
 )
 

@@ -220,9 +220,7 @@ class Rollout:
         self.try_and_conclude(group, staged, outcome, rehearses=False, digests=digests, tried=trial_results)
         outcome.notes += [f"{node}: {failure}" for node, failure in failures.items()]
         if failures and not outcome.failure:
-            problem = (
-                f"{outcome.subject} has its new version on {trial_node}, but {' and '.join(failures)} does not have it yet"
-            )
+            problem = f"{outcome.subject} has its new version on {trial_node}, but not yet on {' and '.join(failures)}"
             outcome.failure = f"{problem} and cannot take over until picluster up succeeds there"
 
     def _stage_update(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
