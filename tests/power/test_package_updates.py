@@ -4,6 +4,9 @@ import os
 import re
 import shutil
 import subprocess
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 
 import pytest
 
@@ -13,6 +16,7 @@ from picluster.power.package_updates import Package, PendingUpdates, UpdatePacka
 from picluster.provision.nodes.calls import send
 from picluster.provision.system_settings import build_apt_settings
 from tests.controller.shells import Answering
+from tests.machines.cards.damage import DAMAGES
 from tests.provision.remote.stage import Session
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
@@ -86,6 +90,30 @@ def test_updates_are_listed_counted_and_installed_and_no_package_is_removed(pi):
     assert pi.ask("install") == PendingUpdates(held_back=("greedy",), reboot="a package requires it")
     assert pi.count.read_text() == "0\n"
     assert not (pi.root / "var/lib/picluster/incoming").exists(), "`reset` would remove the new kernel"
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+@pytest.mark.parametrize("pattern", ["*_Release", "*_Packages*", "*_*"])
+def test_package_lists_that_a_power_cut_has_damaged_are_fetched_again(pi, pattern, damage):
+    """Over HTTP, apt keeps a list unless the server has a newer one."""
+    pi.has("ssl")
+    pi.pack("stable", "ssl", "2")
+    pi.gets("stable")
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=pi.folder)) as server:
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        source = f"deb [trusted=yes] http://127.0.0.1:{server.server_port}/stable ./\n"
+        (pi.root / "etc/apt/sources.list").write_text(source)
+        (pi.root / "etc/apt/apt.conf.d/direct").write_text('Acquire::http::Proxy "DIRECT";\n')
+        try:
+            before = pi.ask("list")
+            files = list((pi.root / "var/lib/apt/lists").glob(pattern))
+            assert files
+            for file in files:
+                damage(file)
+            (pi.root / "var/cache/apt/pkgcache.bin").unlink(missing_ok=True)
+            assert pi.ask("list") == before == PendingUpdates((Package("ssl", "1", "2"),))
+        finally:
+            server.shutdown()
 
 
 def test_fixes_from_the_archive_of_raspberry_pi_count_as_security_updates(pi):

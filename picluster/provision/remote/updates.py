@@ -19,7 +19,14 @@ from picluster.provision.remote.marks import STANDBY_MARK
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.apt import APT_GET, INSTALL_TIMEOUT_S, KEEP_NO_ARCHIVES, repair_dpkg, wait_for_lock
+from picluster.provision.remote.steps.apt import (
+    APT_GET,
+    INSTALL_TIMEOUT_S,
+    KEEP_NO_ARCHIVES,
+    discard_damaged_lists,
+    repair_dpkg,
+    wait_for_lock,
+)
 from picluster.provision.remote.steps.dpkg import DpkgRecords
 
 UPGRADE = ("--with-new-pkgs", "upgrade")
@@ -57,6 +64,7 @@ def list_updates(context: StepContext) -> dict[str, Any]:
     """Refresh the package lists, as apt's own timer does each day, and return the pending updates. If the refresh fails,
     `stale_lists` has the reason."""
     wait_for_lock(context)
+    discard_damaged_lists(context)
     try:
         _run_apt_get(context, "--error-on=any", "update")
     except Failure as failure:

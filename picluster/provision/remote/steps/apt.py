@@ -1,7 +1,8 @@
 """Installs and removes the distribution's packages, with apt-get and dpkg.
 
 A fresh node installs updates as soon as it has a network, so dpkg's lock is often held: this waits, and reports the holder.
-An interrupted dpkg is repaired first. Package lists are updated if they are missing, more than a day old, or lack a package.
+An interrupted dpkg is repaired first. Package lists are updated if they are missing, damaged, over a day old, or lack a
+package.
 
 Only apt knows which packages it adds: before dpkg unpacks them, apt passes their list to a command (DPkg::Pre-Install-Pkgs,
 man 5 apt.conf), which syncs it to a file. It is read into the manifest afterwards, or by the next run after an interruption.
@@ -16,6 +17,7 @@ import time
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from picluster.provision.remote.card.damage import is_blank
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Entry, ensure_state_directory
@@ -156,6 +158,17 @@ def repair_dpkg(context: StepContext) -> None:
         _run_apt_get(context, "--fix-broken", "install")
 
 
+def discard_damaged_lists(context: StepContext) -> bool:
+    """Delete the package lists that a power cut has emptied or filled with zeros, and return whether there were any.
+
+    apt does not sync its lists, and `apt-get update` keeps a damaged one until the server has a newer one.
+    """
+    damaged = [file for file in context.node.locate(LISTS[0]).glob("*_*") if file.is_file() and is_blank(file)]
+    for file in damaged:
+        file.unlink()
+    return bool(damaged)
+
+
 def _install_available(context: StepContext, names: Sequence[str], optional: Collection[str]) -> set[str]:
     """Install the packages that apt knows, and return the optional ones that it does not know. Raises Failure if a required
     one is unknown."""
@@ -184,9 +197,9 @@ def _record_unknown_packages(context: StepContext, unknown: Collection[str], tri
 
 
 def _install_with_fresh_lists(context: StepContext, names: Sequence[str]) -> None:
-    """Install packages with apt-get. The package lists are updated first if they are old, or for a second attempt if apt's
-    error suggests it."""
-    updates_first = _are_lists_old(context)
+    """Install packages with apt-get. The package lists are updated first if they are damaged or old, or for a second
+    attempt if apt's error suggests it."""
+    updates_first = discard_damaged_lists(context) or _are_lists_old(context)
     if updates_first:
         _update_package_lists(context)
     try:

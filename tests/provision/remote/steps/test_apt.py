@@ -70,6 +70,14 @@ def test_old_lists_are_fetched_again(node: Pretended) -> None:
     assert node.log == ["apt-get update", "apt-get install zsh"]
 
 
+def test_a_list_that_a_power_cut_has_emptied_is_deleted_and_fetched_again(node: Pretended) -> None:
+    node.put("/var/lib/apt/lists/main_Packages", "zsh\n")
+    damaged, lock = node.put("/var/lib/apt/lists/main_InRelease", "\0\0"), node.put("/var/lib/apt/lists/lock", "")
+    node.do(InstallPackages(["zsh"]))
+    assert node.log == ["apt-get update", "apt-get install zsh"]
+    assert (damaged.exists(), lock.exists()) == (False, True)
+
+
 def test_a_package_that_is_nowhere_is_named(node: Pretended) -> None:
     with pytest.raises(Failure, match=r"^nothing: no such package"):
         node.do(InstallPackages(["nothing"]))
