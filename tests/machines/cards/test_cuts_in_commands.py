@@ -136,8 +136,16 @@ class CutHouse(House):
 
     def repeat(self, line, code=0):
         if self.get("running") and not line.startswith("node add"):  # the new node is missed until it is added
-            self.settle()
+            self.settle_unless_outdated()
         self.owner.asks(line, code)
+
+    def settle_unless_outdated(self):
+        """A Pi that was cut off before it had the new version stays behind until the command is repeated."""
+        try:
+            self.stage.settled("notes", nodes=PIS, most_s=30.0)
+        except AssertionError as error:
+            if "has missed an update" not in str(error):
+                self.settle()
 
     def expect_nothing_to_do(self):
         said = self.owner.asks("up --dry-run", 0)
