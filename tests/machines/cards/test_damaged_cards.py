@@ -107,7 +107,7 @@ def play_round(house, kind, pattern, damage, chance):
     house.owner.asks(UP, 0)
     house.settle()
     assert "pi1, pi2, pi3: nothing to do" in house.owner.asks("up --dry-run", 0)
-    is_generated = re.compile(r".*(\.pyc|/cluster\.enc)").fullmatch
+    is_generated = re.compile(r".*(\.pyc|/compiled-files|/cluster\.enc)").fullmatch
     assert [path for path in contents if not is_generated(path) and (root / path[1:]).read_bytes() != contents[path]] == []
     if house.holder() != name:
         take_over(house, name)
