@@ -117,6 +117,7 @@ class House:
             self.stage.until(look, f"the app serves one of {states}", PATIENCE_S)
         except AssertionError as error:
             self.owner.asks("ps")
+            self.owner.asks("logs notes")
             raise AssertionError(f"{error}; it serves {seen}") from None
 
     def holder(self):
