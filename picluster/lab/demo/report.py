@@ -10,7 +10,7 @@ from pathlib import Path
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import SceneResult
 
-COLUMNS = ((28, "what happens"), (7, "held"), (10, "took over"), (9, "outage"), (15, "requests lost"))
+COLUMNS = ((28, "what happens"), (7, "from"), (10, "to"), (9, "outage"), (15, "requests lost"))
 """The columns are wide enough for pi10 and for seconds; with the last one they fit into 80 characters."""
 ROW_WIDTH = 80
 HEADING = "".join(title.ljust(width) for width, title in COLUMNS) + "two at once"
@@ -43,7 +43,7 @@ def format_row(result: SceneResult) -> str:
 
 
 def describe_takeover(result: SceneResult) -> str:
-    """Return the cell of the column "took over": the new holder, `nobody`, `stays` or `itself`.
+    """Return the cell of the column "to": the new holder, `nobody`, `stays` or `itself`.
 
     `itself` means that the same holder lost the address in between, or could not use it.
     """

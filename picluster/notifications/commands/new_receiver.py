@@ -83,7 +83,7 @@ def _ask_url_and_token(kind: Kind, cluster: str, options: ReceiverOptions) -> tu
         token = ""
         if not server and not options.yes:
             server = ask_at_terminal(
-                f"The ntfy server [{PUBLIC_SERVER}, which is free and can read the messages]: ", secret=False
+                f"The ntfy server [{PUBLIC_SERVER}, which is free but can read the messages]: ", secret=False
             )
             token = ask_at_terminal("Its access token, if it needs one (not shown): ", secret=True).strip() if server else ""
     except AccessError as error:
