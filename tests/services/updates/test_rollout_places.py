@@ -177,4 +177,4 @@ def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
     assert requests["pi2"] == (["stage wiki", "finish wiki new"] if updated else ["stage wiki"])
     assert ending.updated == list(updated)
     assert (f"{failing}: full" in "".join((ending.failure, *ending.notes))) is bool(failing)
-    assert ("has its new version on pi1, but pi3 does not have it" in ending.failure) is (failing == "pi3")
+    assert ("has its new version on pi1, but not yet on pi3" in ending.failure) is (failing == "pi3")
