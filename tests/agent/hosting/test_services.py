@@ -268,7 +268,7 @@ def test_a_board_that_hangs_is_noticed_by_the_silence_of_its_checks():
     bench.agent.services.record_check(bench.clock.ns, "home", "")
     bench.run(40_000)
     state = bench.agent.build_snapshot("12:00").services[0].nodes[0]
-    assert (state.state, "hang" in state.note) == (ServiceState.UNWELL, True)
+    assert (state.state, "hung" in state.note) == (ServiceState.UNWELL, True)
 
 
 def test_agents_of_0_1_0_are_not_told_what_they_cannot_read():
