@@ -17,7 +17,7 @@ SENTENCES = {
     "If it has a size in the inventory, lower or remove it and run: picluster up",
     "removed-volume": "The removed volume {name} still takes {size}: picluster services remove {name} --delete-data",
     "images": "Images take {size}. To delete an app's images: picluster services remove NAME",
-    "kept": "Replaced data takes {size}. You can list or delete it: picluster services kept",
+    "kept": "Set-aside data takes {size}. You can list or delete it: picluster services kept",
     "backups": "Backups take {size}. To prune more tonight, lower [backup] days, weeks or months and run: picluster up",
     "backup-cache": f"The backup cache takes {{size}}: {AS_ROOT} "
     "restic cache --cleanup --max-age=0 --cache-dir=/var/cache/picluster-backup",

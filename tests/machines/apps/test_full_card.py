@@ -97,7 +97,7 @@ def clean_after_other_files(owner, pi):
     fill_card(pi)
     diagnosis = read_diagnosis(owner)
     assert "GB, mostly in /var/spool" in diagnosis
-    assert "Replaced data takes 1.0 GB" in diagnosis
+    assert "Set-aside data takes 1.0 GB" in diagnosis
     [piece] = json.loads(owner.asks("services kept --json", 0))["kept"]
     owner.asks(f"services kept --delete {piece['id']} --yes", 0)
     assert free_bytes(pi) > 0.9 * GB
