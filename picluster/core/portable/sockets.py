@@ -1,8 +1,7 @@
-"""Socket options, and ways to wait for sockets, that not every system has."""
+"""Socket options and queries that not every system has."""
 
 from __future__ import annotations
 
-import selectors
 import socket
 import struct
 import sys
@@ -40,13 +39,6 @@ def share_port(receiver: socket.socket) -> None:
 def is_drained(descriptor: int) -> bool:
     """Tell whether a socket is known to have no more data (FIONREAD, man 7 udp). That is faster than an exception."""
     return sys.platform != "win32" and fcntl.ioctl(descriptor, termios.FIONREAD, NO_BYTES) == NO_BYTES
-
-
-def create_light_selector() -> selectors.BaseSelector:
-    """Create a selector that has no descriptor of its own, and so needs no closing."""
-    if sys.platform == "win32":
-        return selectors.SelectSelector()
-    return selectors.PollSelector()
 
 
 def open_probe_socket(family: socket.AddressFamily) -> socket.socket:

@@ -8,14 +8,13 @@ the command itself, and never as part of a command line.
 from __future__ import annotations
 
 import secrets
-import selectors
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 import paramiko
 
-from picluster.core.portable.sockets import create_light_selector
 from picluster.errors import AccessError
 from picluster.provision.ssh.login import MOST_PASSWORDS, Credentials, Password
 
@@ -30,6 +29,25 @@ class CommandTimeoutError(Exception):
     """The command timed out."""
 
 
+class _OutputSignal:
+    """Wakes a reader when either of a channel's buffers receives data or is closed.
+
+    `Channel.fileno()` would do this with a pipe. But paramiko's thread can write to that pipe while `Channel.close()` closes
+    it, which drops the whole connection.
+    """
+
+    def __init__(self, channel: paramiko.Channel) -> None:
+        self.arrived = threading.Event()
+        channel.in_buffer.set_event(self)
+        channel.in_stderr_buffer.set_event(self)
+
+    def set(self) -> None:
+        self.arrived.set()
+
+    def clear(self) -> None:
+        """Ignore that one buffer is empty, since the other may not be. The reader clears `arrived` itself."""
+
+
 class SshCommand:
     """A command that runs on its own SSH channel. Its methods raise EOFError if the connection breaks; paramiko adds
     SSHException and OSError."""
@@ -37,8 +55,7 @@ class SshCommand:
     def __init__(self, channel: paramiko.Channel, line: str) -> None:
         """Start the shell line on the channel."""
         self._channel = channel
-        self._selector = create_light_selector()
-        self._selector.register(channel.fileno(), selectors.EVENT_READ)
+        self._arrived = _OutputSignal(channel).arrived
         channel.exec_command(line)
         self._errors = bytearray()
 
@@ -46,8 +63,8 @@ class SshCommand:
         """Yield pairs of new bytes from the command's standard output and standard error, until both are closed. Raises
         `CommandTimeoutError` after `deadline_s` (`time.monotonic`), and EOFError if the channel closes before the output has
         ended."""
-        while True:
-            self._wait_for_output(deadline_s)
+        while _seconds_until(deadline_s) != 0:
+            self._arrived.clear()
             is_closed = self._channel.eof_received or self._channel.closed  # read before the data: nothing comes after it
             output = self._channel.recv(CHUNK_BYTES) if self._channel.recv_ready() else b""
             errors = self._channel.recv_stderr(CHUNK_BYTES) if self._channel.recv_stderr_ready() else b""
@@ -58,6 +75,9 @@ class SshCommand:
                 if not self._channel.eof_received:
                     raise EOFError
                 return
+            else:
+                self._arrived.wait(_seconds_until(deadline_s))
+        raise CommandTimeoutError
 
     def write(self, data: bytes) -> None:
         """Write to the command's standard input, and wait until it reads. If the command ends meanwhile, that shows when its
@@ -100,11 +120,6 @@ class SshCommand:
 
     def close(self) -> None:
         self._channel.close()
-
-    def _wait_for_output(self, deadline_s: float | None) -> None:
-        remaining_s = _seconds_until(deadline_s)
-        if remaining_s == 0 or not self._selector.select(remaining_s):
-            raise CommandTimeoutError
 
 
 def _seconds_until(deadline_s: float | None) -> float | None:

@@ -123,6 +123,25 @@ def test_an_error_of_who_listens_is_its_own(shell: SshShell) -> None:
         within(PATIENCE_S, lambda: shell.run("echo one; sleep 60", emit))
 
 
+def test_closing_a_command_while_its_output_arrives_keeps_the_connection(
+    shell: SshShell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    close = os.close
+
+    def close_on_a_busy_machine(descriptor: int) -> None:
+        close(descriptor)
+        time.sleep(0.1)
+
+    def emit(_: str) -> None:
+        raise BrokenPipeError
+
+    monkeypatch.setattr(os, "close", close_on_a_busy_machine)
+    with pytest.raises(BrokenPipeError):
+        within(PATIENCE_S, lambda: shell.run("while echo more; do sleep 0.03; done", emit))
+    monkeypatch.undo()
+    assert lines(shell, "echo still there") == (["still there"], 0)
+
+
 def test_the_program_answers_one_request_after_another_in_one_session(shell: SshShell) -> None:
     first, second = (list(shell.talk({"do": "facts", "question": {"files": ["/ä"]}})) for _ in range(2))
     assert first == second
