@@ -68,7 +68,7 @@ def _warn_of_order(section: Table, service: Service, earlier: Sequence[Service])
     for other in earlier if service.container else ():
         if {service.run, other.run} != {RunMode.ONCE} or other.address != service.address:
             problem = f"{service.name} does not wait for {other.name}"
-            section.warn("after", problem, "Only services that run once and share an address start in order")
+            section.warn("after", problem, "Only single-instance services that share an address start in order")
 
 
 def _resolve_services(
@@ -201,7 +201,9 @@ def _check_networks(sections: Mapping[str, Table], services: Sequence[Service]) 
             service.run is not RunMode.ONCE or (network_owner, service.address, RunMode.ONCE) not in containers
         ):
             problem = f"{quote_value(network_owner)} is not a container that moves with {service.name}"
-            sections[service.name].add("network", problem, "Choose a container with the same address; both must run once")
+            sections[service.name].add(
+                "network", problem, "Choose a container with the same address; both must be single-instance"
+            )
 
 
 def _check_units(sections: Mapping[str, Table], services: Sequence[Service]) -> None:

@@ -53,7 +53,7 @@ READY_SCRIPT = "/run/secrets/picluster-ready"
 def read_health_check(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Convert the `healthcheck` of a service or its image into the draft's check, readiness command and start timeout.
 
-    A container that runs once gets none of these, and only one that others wait for gets a readiness command. An app's check
+    A one-shot container gets none of these, and only one that others wait for gets a readiness command. An app's check
     runs in the container. That of an import becomes a check from the node, or else a note.
     """
     check_section = section.read_section("healthcheck")

@@ -22,7 +22,7 @@ SETUP_JOB_NAME = re.compile(r"(?:^|[^a-z])(?:init|migrat[a-z]+|setup|seed|bootst
 """Names of services that probably exit by themselves."""
 LONGEST_STOP_S = 600
 ONESHOT_S = 1_800
-"""The time limit of a container that runs once. Compose sets none, and a migration can take long on a Pi."""
+"""The time limit of a one-shot container. Compose sets none, and a migration can take long on a Pi."""
 ONESHOT_ADVICE = "If it exits when its work is done, add oneshot = true to it in the inventory"
 
 
@@ -65,7 +65,7 @@ def read_dependencies(services: Mapping[str, Section], converted_services: Mappi
 def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Set in the draft which services it starts after, whether it runs once, its restart policy and its stop timeout.
 
-    A container that runs once loses its ports. Only the parts of an app get a restart policy.
+    A one-shot container loses its ports. Only the parts of an app get a restart policy.
     """
     draft.after = tuple(stack.dependencies[name])
     restart = section.read_text("restart")
@@ -74,7 +74,7 @@ def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stac
         draft.start_s = ONESHOT_S
         if draft.ports:
             section.notes.add_unsupported(
-                section.path_of("ports"), "a container that runs once publishes no ports", "Delete them"
+                section.path_of("ports"), "a one-shot container cannot publish ports", "Delete them"
             )
             draft.ports.clear()
         section.notes.add_documented_difference(section.path, Difference.JOBS_RUN_AGAIN)

@@ -56,7 +56,7 @@ def _warn_of_unrestored_paths(state: SurvivingState, rescue: Rescue) -> Iterator
     offered = state.list_backup_candidates(rescue.service, rescue.node) if rescue.choices else []
     for version in [rescue.version] if rescue.version else offered:
         if paths := list_unrestored_paths(version, rescue.service):
-            advice = "Is this inventory older than the backup? To restore that too, add the volume first"
+            advice = "Is this inventory older than the backup? To restore that data, add the volume first"
             yield f"{version.short_id} also contains {join_with_and(paths)}, for which {rescue.name} has no volume. {advice}"
 
 

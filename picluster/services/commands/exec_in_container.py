@@ -29,7 +29,7 @@ AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
 class ExecOptions(ServiceArgument):
     command: tuple[str, ...] = words("COMMAND", help="the command to run in the container, with its arguments (default: sh)")
     user: str | None = option(
-        "-u", "--user", help="run the command as this user of the container, or as UID:GID (default: the container's user)"
+        "-u", "--user", help="run the command as this container user, or as UID:GID (default: the container's user)"
     )
     workdir: str | None = option(
         "--workdir",

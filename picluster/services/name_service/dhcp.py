@@ -113,7 +113,7 @@ def _find_dhcp_problems(
     if dns is None:
         yield "no service in the cluster is a DNS server", "First run picluster services add dns, or pihole"
     elif server.run is not RunMode.ONCE or server.address == dns.address:
-        yield "DHCP needs a service that runs once, at an address of its own", "See picluster services add dhcp --dry-run"
+        yield "DHCP needs a single-instance service with its own address", "See picluster services add dhcp --dry-run"
     for floating in inventory.configuration.addresses:
         if floating.address.version == 6 and dns and floating.name in (server.address, dns.address):
             yield f"DHCP is for IPv4, and the address {floating.name} is IPv6", "Give it an IPv4 address"

@@ -65,7 +65,7 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Order
         if node.order_storage
     ]
     if older_nodes:
-        warnings.append(f"the release on {join_with_and(older_nodes)} does not save requests. Run picluster upgrade")
+        warnings.append(f"picluster on {join_with_and(older_nodes)} is too old to save requests. Run picluster upgrade")
     absent_voters = [name for name in quorum.voters if name not in quorum.alive]
     is_safe = quorum.is_held_by(nodes_with_order)
     if absent_voters and (not is_safe or quorum.tie_breaker):

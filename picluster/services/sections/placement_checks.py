@@ -44,7 +44,9 @@ def _check_volumes(section: Table, service: Service, candidates: Sequence[str]) 
             problem = f"{service.name} can run on {', '.join(candidates)}, but its data is on {', '.join(volume.nodes)}"
             section.add("volumes", problem, f"Add one of its address's candidate nodes to [volumes.{volume.name}]")
         elif service.run is RunMode.ONCE and len(volume.nodes) > 1 and not volume.is_copied:
-            problem = f"{service.name} runs once, but would find different data on each of {', '.join(volume.nodes)}"
+            problem = (
+                f"{service.name} is single-instance, but would find different data on each of {', '.join(volume.nodes)}"
+            )
             section.add(
                 "volumes", problem, f'Add keep = "10 s" to [volumes.{volume.name}] to replicate it, or list only one node'
             )

@@ -22,7 +22,7 @@ def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held
     `held_address` is the IPv4 address that moves with the service, if any. `volumes` names the volumes that it may use.
     """
     if spec.address is None and spec.run is RunMode.ONCE and "address" not in section:
-        problem = "a service that runs once needs a floating address"
+        problem = "a single-instance service needs a floating address"
         section.add("address", problem, 'Add a line such as address = "web", or set run = "everywhere"')
     if spec.container is not None:
         _check_container(section, spec, spec.container)
@@ -84,14 +84,14 @@ def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
     """
     is_mapped = spec.container is not None and not spec.container.uses_host_network
     if spec.has_ports_at_address and not (is_mapped and held_address):
-        problem = "only a container that runs once, with its own network and an IPv4 address, can set this"
+        problem = "only a single-instance container with its own network and an IPv4 address can set this"
         section.add("ports_at", problem, "Delete the line")
     for port in spec.ports:
         if port.number != port.inside and not is_mapped:
             problem = f'"{port.number}:{port.inside}" specifies two ports, but the service uses the node\'s network'
             section.add("ports", problem, f'Write "{port.inside}"')
     if spec.container and not all(is_mapped and held_address and 0 < number < 65_536 for number in spec.door_ports):
-        problem = "these must be ports of a container that runs once, with its own network and an IPv4 address"
+        problem = "these must be ports of a single-instance container with its own network and an IPv4 address"
         section.add("door_ports", problem, 'Use a list such as ["3000"], or delete the line')
 
 

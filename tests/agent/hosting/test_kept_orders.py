@@ -157,7 +157,7 @@ def test_a_service_that_an_outdated_card_has_stopped_is_started_once(state):
         ({"pi3": "off"}, "✓", "until picluster services start home"),
         (dict.fromkeys(NAMES, 10), "✓", "until picluster services start home"),
         ({"pi1": "full"}, "✓", "pi1 has not saved this request (No space left on device)"),
-        ({"pi3": "older"}, "✓", "the release on pi3 does not save requests"),
+        ({"pi3": "older"}, "✓", "picluster on pi3 is too old to save requests"),
         ({"pi2": "older", "pi3": "older"}, "!", "may be lost"),
         ({"pi2": "full", "pi3": "off"}, "✗", "has not reached pi3"),
         ({"pi2": "full", "pi3": 600}, "✗", "its card is not responding"),

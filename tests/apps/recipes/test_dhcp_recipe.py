@@ -163,7 +163,7 @@ def test_the_proposed_range_leaves_room_for_floating_addresses(tmp_path):
         ("192.0.2.100-", "192.0.2.1-", "contains the router"),
         ('pi3.address = "192.0.2.102"', "pi3 = {}", "pi3 would need DHCP"),
         ('unit = "dnsmasq.service"', 'unit = "unbound.service"', "First run picluster services add dns"),
-        ('address = "dhcp"\n', 'address = "dns"\n', "at an address of its own"),
+        ('address = "dhcp"\n', 'address = "dns"\n', "with its own address"),
         ("[services.dns]\n", '[services.dns]\ndhcp_range = "192.0.2.5-192.0.2.6"\n', "already serves DHCP"),
     ],
 )

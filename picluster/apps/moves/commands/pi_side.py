@@ -69,7 +69,7 @@ class PiSide:
             return
         if outdated_nodes := list_nodes_without_marks(snapshot):
             raise PiclusterError(
-                f"the release on {join_with_and(outdated_nodes)} is too old for this move. Run picluster upgrade"
+                f"picluster on {join_with_and(outdated_nodes)} is too old for this migration. Run picluster upgrade"
             )
         for service in self._services:
             reports = [

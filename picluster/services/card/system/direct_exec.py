@@ -25,7 +25,7 @@ class ProcessOptions(Options):
     interactive: bool = flag("--interactive", help="keep the input open")
     tty: bool = flag("--tty", help="give the command a terminal")
     env: tuple[str, ...] = repeated("--env", help="a variable, as NAME=VALUE")
-    user: str | None = option("--user", help="a user of the container")
+    user: str | None = option("--user", help="the container user")
     workdir: str | None = option("--workdir", help="the working directory")
 
 
