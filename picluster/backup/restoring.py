@@ -49,7 +49,7 @@ def choose_target_volumes(service: Service, version: Version, into: Mapping[str,
     into = into or {}
     for path, name in into.items():
         if path not in paths:
-            raise DoesNotFitError(f"this version has no {path}, only {' and '.join(paths)}")
+            raise DoesNotFitError(f"this backup has no {path}, only {' and '.join(paths)}")
         if name and name not in volumes_by_name:
             raise DoesNotFitError(f"{service.name} has no volume {name}, only {' and '.join(volumes_by_name)}")
     targets = {path: volumes_by_name[name] for path, name in into.items() if name}
@@ -64,9 +64,7 @@ def choose_target_volumes(service: Service, version: Version, into: Mapping[str,
     if unassigned_paths and free_volumes:
         option = f"--into {unassigned_paths[0]}="
         fix = f"Choose its volume with {option}{free_volumes[0].name}, or skip it with {option}"
-        raise DoesNotFitError(
-            f"this version has {unassigned_paths[0]}, which is no longer a volume of {service.name}. {fix}"
-        )
+        raise DoesNotFitError(f"this backup has {unassigned_paths[0]}, which is no longer a volume of {service.name}. {fix}")
     if not targets:
         raise DoesNotFitError(f"nothing in this version maps to a volume of {service.name}. Extract it with --to DIR")
     return targets

@@ -112,7 +112,7 @@ class DataReplacement:
             else:
                 node.data.make_directory(volume)
             if node.data.has_unfinished_restore(volume) and volume not in self._targets.values():
-                raise BackupError(f"a restore of {volume.path} is unfinished, and this version has no data for it")
+                raise BackupError(f"a restore of {volume.path} is unfinished, and this backup has no data for it")
         node.restoring.discard_downloads(self._targets.values(), in_use=not self._is_stopped)
         plan = node.restoring.plan_restore(service, self._version, self._into)
         if not plan.beside:

@@ -317,7 +317,7 @@ class ServiceData:
         download = Path(self.choose_download_directory(volume))
         new_data = Path(f"{download}{source}")
         if not new_data.is_dir() or new_data.resolve() != Path(f"{download.resolve()}{source}"):
-            raise BackupError(f"this version has no directory {source}. Choose another version")
+            raise BackupError(f"this backup has no directory {source}. Choose another version")
         with _translate_write_errors(volume_path):
             self.remove(str(new_data / RESTORING_MARKER))
             swap.replace_content(_run, volume_path, new_data, self._list_paths_to_keep(volume))

@@ -169,7 +169,7 @@ def complete_existing_cluster(inventory_path: Path, *, dry_run: bool, as_json: b
     """
     inventory = read_inventory(inventory_path)
     if dry_run:
-        show_message(f"{inventory_path} already exists and would not be changed; missing keys would be added")
+        show_message(f"{inventory_path} already exists and would not be changed; missing secrets would be added")
         return 0
     new_secrets = create_missing_secrets(inventory_path, inventory.node_names)
     show_message(f"{inventory_path} already exists and was not changed")

@@ -94,7 +94,7 @@ def _build_address_metrics(
     ]
     yield _make_gauge("address_holder", "Whether this candidate holds this address.", holders)
     for suffix, help_text, counts in (
-        ("moves_total", "How often this address has moved since counting began.", counters.moves),
+        ("moves_total", "Number of times this address has moved since counting began.", counters.moves),
         ("outage_seconds_total", "How long this address had no holder, over all moves.", counters.outage_s),
     ):
         samples = tuple((make_labels(address=name), float(count)) for name, count in counts.items())
@@ -118,7 +118,7 @@ def _build_service_metrics(
     yield Family(
         "picluster_service_moves_total",
         Kind.COUNTER,
-        "How often this service has moved to another node since counting began.",
+        "Number of times this service has moved to another node since counting began.",
         moves,
     )
 
