@@ -14,7 +14,7 @@
 ##   make simulate             the failover rules under faults from new seeds, as in: make simulate SEEDS=2000 FIRST=0
 ##   make scenarios            faults of networks and machines on virtual Pis, and other tests that take seconds each
 ##   make machines           * the same on Pis that really boot (systemd-nspawn), with the agent as a service
-##   make emulated           * cards and a kernel for arm64, and a Pi 3 with LEDs and a button; minutes
+##   make emulated           * cards and a kernel for arm64, and a Pi 3 with LEDs and a button; up to an hour
 ##   make cuts               * a mirrored volume whose writer loses its power or network, or freezes, 100 times; 35 minutes
 ##   make zoo                * ten real apps are added, lose their Pi, are updated and restored; 20 minutes
 ##   make household          * Home Assistant and other real programs under seeded faults, judged from outside; 20 minutes
