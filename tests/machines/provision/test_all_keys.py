@@ -12,12 +12,14 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from picluster.agent.system.control import fetch_local_status
+from picluster.services.rehearsals.copy_units import NAME as REHEARSAL
 from tests.controller.keys.home import format_toml
 from tests.controller.keys.leftovers import LEFTOVER
 from tests.controller.keys.table import merge
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry
+from tests.patience import until
 
 IMAGE = f"127.0.0.1:{PORT}/plain:1"
 FILES = {
@@ -188,7 +190,14 @@ def bring_up(stage, settings):
     text = stage.picluster("up", "--dry-run", "--json", most_s=120.0).text
     plan = json.loads(text[text.index("{") :])["plan"]
     assert [(node["node"], change["what"]) for node in plan["nodes"] for change in node["changes"] if change["steps"]] == []
-    states = {name: json.loads(stage.pi(name).run("python3", "-c", DESCRIBE)) for name in stage.names}
+    states = {}
+
+    def has_no_killed_rehearsal():
+        """`up` cancels a running rehearsal, whose killed units are removed some seconds later."""
+        states.update({name: json.loads(stage.pi(name).run("python3", "-c", DESCRIBE)) for name in stage.names})
+        return not any(item.startswith(f"failed {REHEARSAL}") for state in states.values() for item in state)
+
+    until(has_no_killed_rehearsal, "the units of a cancelled rehearsal are removed")
     assert [(name, item) for name in states for item in states[name] if item.startswith(("failed", "broken"))] == []
     return states
 
