@@ -11,7 +11,7 @@ Its configuration file names this machine's node and its inventory (docs/referen
     inventory = "cluster.toml"
     key_file = "cluster.key"
 
-It logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
+The agent logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
 
 With --check it starts nothing and changes nothing. It prints which protections this machine's kernel supports,
 and how to enable missing ones; exit code 0 if all are supported, 1 if not. docs/concepts/failover.md explains each one.

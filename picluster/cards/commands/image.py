@@ -280,7 +280,7 @@ COMMAND = CommandGroup(
         "verify",
         "check that an image file or a new card belongs to a node",
         Command(VerifyOptions, run_verify),
-        "Verify a card before its first boot, which changes its files. See docs/guides/cards.md.\n\n"
+        "Verify a card before its first boot, because booting changes its files. See docs/guides/cards.md.\n\n"
         "    picluster image verify pi1 sdb          compare the boot files on the card in sdb with those for pi1\n"
         "    picluster image verify pi1 pi1.img      check an image file",
     ),

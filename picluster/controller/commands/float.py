@@ -3,7 +3,7 @@
     picluster float 192.168.1.11           float this address; if it belongs to a Pi, that Pi gets a new one
     picluster float 192.168.1.11 --undo    return the address to the old machine
 
-The old machine's ports are forwarded to the apps that used them. If it is not a node, switch it off first.
+The old machine's ports are forwarded to the apps that used them. If that machine is not a node, switch it off first.
 See docs/guides/old-address.md.
 
 Exit code 0: done, or you answered no; 1: done, but with problems; 2: refused.

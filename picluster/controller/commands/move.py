@@ -8,7 +8,7 @@ An address without services is down for a few milliseconds. Services keep runnin
 restart on the other node. If that node cannot run them or does not get all the data, they stay where they are.
 See docs/guides/nodes.md.
 
-Exit code 0: the services answer on that node.
+Exit code 0: the services answer on the new node.
 """
 
 from __future__ import annotations

@@ -68,7 +68,7 @@ class RemoveOptions(InventoryWord, OwnMachineOption, YesOption):
 
 class ReplaceOptions(InstallOptions):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi2")
-    force: bool = flag("--force", help="continue even if this loses the majority and takes every address down")
+    force: bool = flag("--force", help="continue even if the cluster loses its majority and all addresses go down")
     wait_s: float | None = option(
         "--wait",
         parse=parse_wait,

@@ -32,7 +32,7 @@ from picluster.services.old_addresses.ports import find_given_up_address
 
 class ResetOptions(InventoryOption, YesOption, OwnMachineOption):
     node: str = word("NODE", completes=Completion.NODES, help="the node from which to uninstall picluster, such as pi3")
-    force: bool = flag("--force", help="continue even if this loses the majority and takes every address down")
+    force: bool = flag("--force", help="continue even if the cluster loses its majority and all addresses go down")
 
 
 def run(options: ResetOptions) -> int:

@@ -80,7 +80,7 @@ COMMAND = CommandGroup(
         "update a service to the current version of its recipe; your changes are kept",
         "picluster.apps.commands.renew_service",
         "    picluster services renew --dry-run    show what has changed in the recipes of your services\n"
-        "    picluster services renew mosquitto    apply the fixes to one service\n\n"
+        "    picluster services renew mosquitto    update one service from its recipe\n\n"
         "See docs/guides/recipes.md.",
     ),
     Subcommand(

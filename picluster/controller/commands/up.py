@@ -8,9 +8,9 @@
     picluster up --reboot               also reboot nodes that need it, one at a time
     picluster up --wait 10m             wait up to ten minutes for Pis that are not plugged in yet
 
-If a node fails, the others continue. After an interruption, run it again. Running agents are restarted one at
-a time. The command finishes when all services respond, and rolls back any failed service update. See docs/guides/up.md and
-docs/guides/updates.md.
+If a node fails, the others continue. After an interruption, run the command again. Running agents are restarted
+one at a time. The command finishes when all services respond, and rolls back any failed service update. See
+docs/guides/up.md and docs/guides/updates.md.
 
 Exit code 0: applied, and healthy (with --dry-run: planning succeeded for every node); 1: work remains, or
 the cluster has problems; 2: all nodes failed, an inventory change was refused, or the command line was wrong.
@@ -87,7 +87,9 @@ class UpOptions(
     )
     no_rehearsal: bool = flag("--no-rehearsal", help="skip testing new versions on a copy; do not wait for rehearsals")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
-    overwrite: bool = flag("--overwrite", help="undo changes applied from another inventory copy (not implied by --yes)")
+    overwrite: bool = flag(
+        "--overwrite", help="undo changes applied from another copy of the inventory; not implied by --yes"
+    )
     json: bool = flag("--json", help="print the plan and the result as JSON (needs --yes)")
     erase: tuple[str, ...] = repeated(
         "--erase",

@@ -4,7 +4,7 @@
     picluster upgrade --dry-run     only show the plan
 
 If a node is unhealthy after its upgrade, the others keep their version. No voter is restarted while the
-majority depends on it. After an interruption, run it again. See docs/guides/nodes.md.
+majority depends on it. After an interruption, run the command again. See docs/guides/nodes.md.
 
 This command updates picluster itself. `picluster update` looks for newer images of your apps, and
 `picluster system-update` updates the nodes' Debian packages.

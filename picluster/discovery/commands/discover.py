@@ -8,7 +8,7 @@ It uses mDNS and this machine's neighbour table. To fill that table, it sends an
 address on local networks of /24 or smaller. Discovery results can be spoofed, so nothing is saved unless
 you confirm or give --write, and existing values are never changed. See docs/concepts/discovery.md.
 
-Exit code 0: Pis were found, or --watch was ended; 1: none were found; 2: mDNS does not work, or the inventory
+Exit code 0: Pis were found, or you stopped --watch; 1: none were found; 2: mDNS does not work, or the inventory
 has errors.
 """
 

@@ -6,8 +6,8 @@
     picluster spread --example                                        render a Mandelbrot picture, and plot the speed-up
 
 Write the command as for GNU parallel. Local files named as arguments are copied to the node, and files that a task
-creates or changes are copied back. If a node fails, the others take its tasks. Run it again to continue after
-Ctrl-C, or to process new files. See docs/guides/batch-jobs.md.
+creates or changes are copied back. If a node fails, the others take its tasks. Run the command again to continue
+after Ctrl-C, or to process new files. See docs/guides/batch-jobs.md.
 
 Exit code 0: all tasks succeeded; 1: some failed; 2: none succeeded.
 """

@@ -46,7 +46,7 @@ class SimulateOptions(Options):
     )
     json: bool = flag("--json", help="print the report as JSON")
     seed: int | None = option("--seed", parse=int, metavar="N", help="run only the simulation with this seed")
-    services: bool = flag("--services", help="also simulate services that must not run twice")
+    services: bool = flag("--services", help="also simulate single-instance services")
     gateway: bool = flag("--gateway", help='simulate two nodes with the gateway as tie-breaker (two_node = "gateway")')
     recovery: bool = flag("--recovery", help="also simulate a recovery from a lost majority")
     transcript: bool = flag("--transcript", help="print each event of the simulation; needs --seed")

@@ -5,7 +5,7 @@
     picluster lights home --watch     show every board's LEDs live; `q` quits
     picluster lights home --wiring    show which GPIO pins to connect on each node
 
-The picture is drawn from the states that the nodes report. See docs/guides/lights.md.
+The LEDs on screen are based on the states that the nodes report. See docs/guides/lights.md.
 """
 
 from __future__ import annotations

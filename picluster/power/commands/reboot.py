@@ -4,7 +4,7 @@
     picluster reboot pi2           reboot only pi2
 
 With --rolling, nodes that do not vote go first, and holders of addresses last. Each node and its services must be back
-before the next reboots; if not, the remaining nodes are skipped. See docs/guides/up.md.
+before the next node reboots; if not, the remaining nodes are skipped. See docs/guides/up.md.
 
 Exit code 0: all nodes are back; 1: only some; 2: none.
 """

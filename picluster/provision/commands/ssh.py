@@ -1,4 +1,4 @@
-"""Log in to a node with OpenSSH's client, with the cluster's login key and known host keys.
+"""Log in to a node with OpenSSH, using the cluster's login key and known host keys.
 
     picluster ssh pi3                                  open a shell on pi3
     picluster ssh pi3 -- journalctl -u picluster -f    follow the agent's log on pi3

@@ -46,7 +46,7 @@ class LogsOptions(InventoryOption, LogOptions):
     names: tuple[str, ...] = words(
         "NAME",
         completes=Completion.NODES,
-        help="an app or service, or the nodes whose agent logs to show (default: all nodes)",
+        help="an app or service, or node names for their agents' logs (default: all nodes)",
     )
 
 

@@ -191,7 +191,7 @@ COMMAND = CommandGroup(
     _build_action(
         "close",
         "unmount a node's copy from the volume's path",
-        "Services do this automatically when they stop. The command does not check whether one is still running.\n\n"
+        "Services do this automatically when they stop. The command does not check whether a service is still running.\n\n"
         "    picluster volumes close pages --node pi1    stop using pi1's copy",
     ),
 )
