@@ -1,7 +1,7 @@
 """Backs up and lists the data of services on one node.
 
 A version is one snapshot of restic with all volumes of the service and of its group, at their usual paths, and with the
-names of these services as tags. For a service that runs once, the snapshot's host is the cluster, so that the service goes
+names of these services as tags. For a single-instance service, the snapshot's host is the cluster, so that the service goes
 on with the same versions wherever it moves. For one that runs everywhere it is the node, since each node has data of its
 own.
 """
@@ -334,7 +334,7 @@ class BackupJob:
         return bool(expired_ids)
 
     def snapshot_host_of(self, service: Service) -> str:
-        """Return the host name under which restic stores the service: the cluster's if it runs once, else this node's."""
+        """Return restic's host name for the service: the cluster's for a single-instance service, else this node's."""
         return self._dependencies.cluster if service.run is RunMode.ONCE else self._dependencies.name
 
     # ── older versions ──────────────────────────────────────────────────────────────────────────────────────────────

@@ -1,6 +1,6 @@
 """Which apps should move so that all nodes run about equally many.
 
-Services that run once at one address move together, so they count as one app. A move interrupts the app, so it is planned
+Single-instance services at one address move together, so they count as one app. A move interrupts the app, so it is planned
 only if its node has at least two apps more than the other.
 """
 

@@ -36,7 +36,7 @@ class ServiceGroup:
 
     @property
     def run(self) -> RunMode:
-        """Whether the group's services run once or on every node."""
+        """Whether the group's services are single-instance or run on every node."""
         return self.services[0].run
 
 
@@ -67,7 +67,8 @@ def group_of(services: Sequence[Service], name: str) -> ServiceGroup:
 
 
 def _may_keep_data_in(service: Service, other: Service) -> bool:
-    """Return whether a service may keep data in `other`: both run once, and it starts after it or is in the same app."""
+    """Return whether a service may keep data in `other`: both are single-instance, and the service starts after `other`
+    or is in the same app."""
     is_needed = other.name in service.after or other.app == service.app != ""
     return is_needed and service.run is other.run is RunMode.ONCE
 

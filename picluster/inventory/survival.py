@@ -48,7 +48,7 @@ def find_app_needs(inventory: Inventory, app: str) -> AppNeeds:
 def list_possible_hosts(inventory: Inventory, service: Service) -> list[str]:
     """Return the names of the nodes that can run a service.
 
-    A service that runs once needs the data of all other services at its address too.
+    A single-instance service needs the data of all other services at its address too.
     """
     floating = inventory.configuration.find_address(service.address or "") if service.run is RunMode.ONCE else None
     nodes = (node.name for node in inventory.candidates(service) if not service.describe_missing_data(node.name))

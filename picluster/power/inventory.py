@@ -27,7 +27,8 @@ def _read_fence(floating: FloatingAddress, section: Table, nodes: Mapping[str, N
 
 
 def _find_fencing_obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]) -> Iterator[tuple[str, str]]:
-    """Yield (problem, fix) for each reason against fencing: no run-once service, a missing or shared plug, or Wi-Fi."""
+    """Yield (problem, fix) for each reason against fencing: no single-instance service, a missing or shared plug, or
+    Wi-Fi."""
     if not floating.once:
         yield "this address has no run-once service, so it moves faster than an outlet can switch", "Delete `fence`"
         return

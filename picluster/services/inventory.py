@@ -99,7 +99,7 @@ def _check_services(
     sections: Mapping[str, Table], services: Sequence[Service], members: Sequence[str], configuration: Configuration
 ) -> None:
     """Check the services' networks, units, order and placement against each other, and record mistakes in `sections`. With
-    the gateway as tie-breaker, every service that runs once is a mistake.
+    the gateway as tie-breaker, every single-instance service is a mistake.
 
     `members` are the nodes that can run services without an address.
     """
@@ -174,7 +174,7 @@ def _read_address_timing(
 ) -> Timing | None:
     """Return the timing that follows from the address's `lease_ms`, or None if the cluster's timing applies.
 
-    An address with a service that runs once has its own default, and too short a lease is recorded as a mistake.
+    An address with a single-instance service has its own default, and too short a lease is recorded as a mistake.
     `once_addresses` has the names of those addresses.
     """
     runs_once = floating.name in once_addresses

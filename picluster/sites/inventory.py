@@ -296,7 +296,7 @@ def _is_ip_literal(host: str) -> bool:
 def _choose_door_address(sites_table: Table, inventory: Inventory) -> FloatingAddress | None:
     """Return the floating address of the front door, or None, with a mistake recorded, if the choice is unclear.
 
-    Unless `[sites]` names an address, it is chosen among those without a service that runs once, which would have a long
+    Unless `[sites]` names an address, it is chosen among those without a single-instance service, which would have a long
     lease.
     """
     addresses = inventory.configuration.addresses

@@ -190,7 +190,7 @@ class Agents:
         self.wait_until_released(node, list_held_addresses(self.fetch_status(node)), report)
 
     def prepare_restart(self, node: str, services: Collection[str]) -> None:
-        """Move the addresses of these services off the node, unless a service that runs once would have to move too."""
+        """Move the addresses of these services off the node, unless a single-instance service would have to move too."""
         with suppress(ControlError):  # without an agent it holds nothing
             views = self.fetch_snapshot(node).services if services else ()
             pinned = {view.address for view in views if view.run is RunMode.ONCE and not view.stopped}

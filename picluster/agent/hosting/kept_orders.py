@@ -1,7 +1,8 @@
 """Keeps the orders for services, and the marks that say who has an app, across restarts of the agent and across boots.
 
-An order counts as stored when a majority of the voters has it on their cards. After a boot a node starts no service that
-runs once until a majority has told it their orders. The two majorities share a voter, so the node misses no stored order.
+An order counts as stored when a majority of the voters has it on their cards. After a boot a node starts no
+single-instance service until a majority has told it their orders. The two majorities share a voter, so the node misses no
+stored order.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ def find_pausable(services: Collection[Service], on_trial: Collection[str] = ())
 
 
 def _is_safe_to_pause(service: Service) -> bool:
-    """Return whether the service is a container that runs once, without shares or mirrored volumes.
+    """Return whether the service is a single-instance container without shares or mirrored volumes.
 
     A unit from elsewhere may work through the kernel, or have a watchdog. A frozen program would keep its locks on a share,
     and keep the other node from opening a mirror.

@@ -99,8 +99,7 @@ class ServiceReporter:
         )
 
     def list_services_about_to_answer(self, now_ns: int) -> list[Service]:
-        """Return the services that run once with an address that is held here, and that are starting, restarting or
-        moving."""
+        """Return the single-instance services whose address is held here, and that are starting, restarting or moving."""
         held = (service for service in self._catalog.inventory.services if service.address in self._leases.held_addresses)
         awaited = [
             service

@@ -252,7 +252,7 @@ class _SnapshotBuilder:
     def _find_slowest_start_ms(self, floating: FloatingAddress, holder: str) -> float | None:
         """Return how long the slowest service of the address took to start on the holder; None while one has not started.
 
-        Only services that run once count, without those that are stopped or absent. If none counts, the result is 0.
+        Only single-instance services count, without those that are stopped or absent. If none counts, the result is 0.
         """
         services = self.inventory.services_of(floating.name, RunMode.ONCE)
         run_once_names = {service.name for service in services if not self._find_absence(service)}

@@ -112,8 +112,8 @@ def _publish_port(container_port: int, draft: ServiceDraft, services: Mapping[st
     """Return the node's port that leads to a container's TCP port, publishing it if needed; or 0 if that is impossible.
 
     Publishing adds `container_port` to the draft under the same number. That is impossible if SSH or one of the `services`
-    has the number, or if the container runs once or uses another's network. On the host's network, the port is returned as
-    it is.
+    has the number, or if the container is one-shot or uses another's network. On the host's network, the port is returned
+    as it is.
     """
     if draft.host_network:
         return container_port

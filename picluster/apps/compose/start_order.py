@@ -1,4 +1,4 @@
-"""When a service starts and ends: which others it waits for, and whether it runs once."""
+"""When a service starts and ends: which others it waits for, and whether it is a one-shot container."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def read_dependencies(services: Mapping[str, Section], converted_services: Mappi
 
 
 def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
-    """Set in the draft which services it starts after, whether it runs once, its restart policy and its stop timeout.
+    """Set in the draft which services it starts after, whether it is one-shot, its restart policy and its stop timeout.
 
     A one-shot container loses its ports. Only the parts of an app get a restart policy.
     """

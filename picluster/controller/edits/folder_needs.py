@@ -128,7 +128,8 @@ class FolderNeeds:
         return FolderNeed() if volume.path in earlier_paths or is_lost else None
 
     def _guess_need(self, volume: Volume) -> dict[str, FolderNeed]:
-        """Return a provisional need for the volume's path if a voter is silent and the service runs once; otherwise nothing.
+        """Return a provisional need for the volume's path if a voter is silent and a single-instance service uses the
+        volume; otherwise nothing.
 
         That makes the service wait, since the silent voter may know of earlier data.
         """

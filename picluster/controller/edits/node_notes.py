@@ -165,7 +165,7 @@ class NodeNotes:
     def _list_services_to_hold(self) -> list[Service]:
         """Return the services that must not start on a new card before `recover` has given them their data.
 
-        Only services that run once count. The list is empty if no node has a new card.
+        Only single-instance services count. The list is empty if no node has a new card.
         """
         situation = self.now
         needs = self._make_folder_needs(self.now.seen)

@@ -53,7 +53,7 @@ def _judge_lease_change(
     """Yield findings that stop the service and require all of its nodes, if its address, its `run` or its unit changes.
 
     Only a common lease prevents two copies, and each node takes the lease that its own inventory names. The address counts
-    only for a service that runs once, and the unit only for one with volumes. Other services that use its copied volumes
+    only for a single-instance service, and the unit only for one with volumes. Other services that use its copied volumes
     after the edit are compared with it too.
     """
     volume_names = {volume.name for volume in old.volumes}
@@ -206,8 +206,8 @@ def _judge_legacy_node_folders(
 def _refuse_if_no_node_can_run(
     situation: EditSituation, old: Service, new: Service, old_nodes: tuple[str, ...]
 ) -> Iterator[Refusal]:
-    """Yield a refusal if no node could run the service after the edit. Services that run once with one address need a node
-    that can run them all.
+    """Yield a refusal if no node could run the service after the edit. Single-instance services that share an address need
+    a node that can run them all.
 
     Nothing is refused if its requirements and nodes are unchanged, and no new service joins it. `old_nodes` could run it
     before the edit.

@@ -300,7 +300,7 @@ def add_repository_listing(
     """Return the state with the backups of one more repository, which is the second one if `also` is set.
 
     `listings` has for each node its versions by service, the oldest first, or why it has listed none. All nodes see the same
-    versions of a service that runs once, unless each has a disk of its own for them.
+    versions of a single-instance service, unless each has a disk of its own for them.
     """
     backup = state.inventory.backup
     newest = dict(state.backups)

@@ -20,7 +20,7 @@ class ServiceFitness(enum.Enum):
     DOUBTED = enum.auto()
     """The service would be started there, but may fail."""
     BUSY = enum.auto()
-    """The service runs once, and still has processes there."""
+    """The service is single-instance, and still has processes there."""
     CHANGING = enum.auto()
     """The service runs everywhere, and starts or stops there."""
     OUTDATED = enum.auto()

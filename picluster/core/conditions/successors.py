@@ -46,7 +46,7 @@ def predict_service_succession(snapshot: ClusterSnapshot, service: ServiceView) 
     """Return which node would take the service over if its node died, or why none would. The result is empty if the service
     is stopped or runs nowhere, or its address has no holder.
 
-    Services that run once at one address move together, so an app has no successor if its database has none.
+    Single-instance services at one address move together, so an app has no successor if its database has none.
     """
     if service.stopped or not service.runs_on:
         return Succession()

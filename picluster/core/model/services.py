@@ -385,7 +385,7 @@ def drain_unit(service: str) -> str:
 DRAINING_DIR = "/run/picluster-drain"
 """The directory with a file for each service that is about to stop, and waits until its requests have ended."""
 LEASES_DIR = "/run/picluster-executor/leases"
-"""The directory in which the executor has a file for each service that runs once. The file has the time until which the
+"""The directory in which the executor has a file for each single-instance service. The file has the time until which the
 service may be started, by the clock of /proc/uptime in hundredths of a second."""
 
 

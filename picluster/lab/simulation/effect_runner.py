@@ -237,7 +237,7 @@ class EffectRunner:
         self._order("requests ended", lambda member, local_ns: member.handle_requests_ended(local_ns, address))
 
     def _tasks_of(self, address: str) -> list[Task]:
-        """Return the address's service in a list, or an empty list if it has no service that may run only once."""
+        """Return the address's service in a list, or an empty list if it has no single-instance service."""
         floating = self._member.configuration.find_address(address)
         return [self._host.executor.task_of(address)] if floating is not None and floating.once else []
 

@@ -43,7 +43,7 @@ class Count:
 
 @frozen_dataclass
 class ServiceCount:
-    """The moves of one service that runs once."""
+    """The moves of one single-instance service."""
 
     moves: int = 0
     node: str = ""
@@ -80,8 +80,8 @@ class MoveCounters:
         return {name: count.moves for name, count in self._services.items()}
 
     def count_moves(self, snapshot: ClusterSnapshot, now_s: float) -> None:
-        """Add the moves of addresses, with their outages, and of services that run once to the counters, if they are new in
-        this snapshot. The first snapshot only sets the starting point. `now_s` is from a monotonic clock."""
+        """Add the moves of addresses, with their outages, and of single-instance services to the counters, if they are new
+        in this snapshot. The first snapshot only sets the starting point. `now_s` is from a monotonic clock."""
         is_first_snapshot = self._since_s is None
         if self._since_s is None:
             self._since_s = now_s

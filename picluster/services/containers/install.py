@@ -184,7 +184,7 @@ def build_unit(
     runs_everywhere = service.run is RunMode.EVERYWHERE
     relations = (
         f"Description={service.name} ({container.image})",
-        # Podman copies resolv.conf only at the start. Services that run once start on a node that holds an address.
+        # Podman copies resolv.conf only at the start. Single-instance services start on a node that holds an address.
         *(["Wants=network-online.target", "After=network-online.target"] if runs_everywhere else []),
         *(
             f"{key}={container_unit_name(container.network_owner)}"

@@ -263,7 +263,7 @@ class Executor:
     def _restart_service(self, service: str) -> Collection[Effect]:
         """Restart the service on request and forget its failures, unless it is unknown, stopped or in maintenance.
 
-        A service that runs once is restarted through the returned effects, any other directly by systemd.
+        A single-instance service is restarted through the returned effects, any other directly by systemd.
         """
         task = self._tasks.get(service)
         if task is None or task.stopped or self._maintenance:

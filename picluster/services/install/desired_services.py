@@ -1,6 +1,6 @@
 """The part `services` of the wanted state: what a node needs to run the services of the inventory (docs/guides/services.md).
 
-A service that runs once may only be started by the holder of its address, but Debian starts services when it installs their
+A single-instance service may only be started by the holder of its address, but Debian starts services when it installs their
 package. So the drop-in is written before any package is installed. The node keeps a list of everything that was added, so
 that `up` can remove what the inventory no longer has.
 """

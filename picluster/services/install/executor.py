@@ -1,7 +1,7 @@
 """The executor, which starts and stops services on a node, in the part `agent` of the wanted state: both run from the same
 software, so `upgrade` has to restart it before the old software is removed.
 
-It follows the agent. When the agent restarts, it hands its addresses over, so no service that runs once is left here.
+It follows the agent. When the agent restarts, it hands its addresses over, so no single-instance service is left here.
 """
 
 from __future__ import annotations

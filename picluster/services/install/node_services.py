@@ -74,7 +74,7 @@ class NodeServices:
     def _can_run(self, service: Service) -> bool:
         """Tell whether this node has all that the service needs.
 
-        An installed service that runs once counts while its device is unplugged, since that may return any time.
+        An installed single-instance service counts while its device is unplugged, since that may return any time.
         """
         if service.devices and service.run is RunMode.ONCE and unit_entry(service.unit) in self._installed_entries:
             service = replace(service, devices=())

@@ -1,4 +1,4 @@
-"""The key `dhcp_range`: a service that runs once, with dnsmasq, gives out addresses in place of the router (man 8 dnsmasq).
+"""The key `dhcp_range`: a single-instance dnsmasq service gives out addresses in place of the router (man 8 dnsmasq).
 
 It is a service of its own, since the DNS service runs on every Pi and moves within milliseconds, while leases need one
 writer. It names the DNS service's floating address, and that service asks it for the names of devices.
@@ -95,8 +95,8 @@ def _find_dhcp_problems(
 ) -> Iterator[tuple[str, str]]:
     """Yield each reason why `server` cannot serve this DHCP range, with its fix. The caller reports only the first.
 
-    DHCP needs an IPv4 subnet, a router outside the range, a DNS service, an IPv4 address of its own at which it runs once,
-    and a fixed address for each member. `range_text` is the unparsed value of `dhcp_range`.
+    DHCP needs an IPv4 subnet, a router outside the range, a DNS service, a single-instance service with its own IPv4
+    address, and a fixed address for each member. `range_text` is the unparsed value of `dhcp_range`.
     """
     subnet = inventory.subnet
     address_range = parse_dhcp_range(range_text)

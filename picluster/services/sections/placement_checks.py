@@ -26,7 +26,7 @@ def check_placement(sections: Mapping[str, Table], candidates: Mapping[Service, 
 def _list_possible_nodes(service: Service, candidates: Sequence[str], services: Sequence[Service]) -> list[str]:
     """Return the candidates that have the data which the service needs.
 
-    A service that runs once goes only where its address goes, which needs the data of all services at that address.
+    A single-instance service goes only where its address goes, which needs the data of all services at that address.
     """
     moving_together = (
         [other for other in services if other.address == service.address] if service.run is RunMode.ONCE else [service]

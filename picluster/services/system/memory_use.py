@@ -24,7 +24,7 @@ def report_memory(services: Sequence[str], watch: AgentClient) -> None:
 
 
 def measure_memory_use(services: Sequence[str], root: Path = Path("/")) -> MemoryUse:
-    """Return the node's free memory and the use of these services. They must run once, so that each has a slice.
+    """Return the node's free memory and the use of these services. They must be single-instance, so that each has a slice.
 
     `root` is the directory below which proc and sys are read.
     """

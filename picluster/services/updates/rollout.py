@@ -328,7 +328,7 @@ class Rollout:
     def _find_trial_nodes(self, group: ServiceGroup, nodes: Sequence[str]) -> tuple[list[str], ClusterSnapshot | None]:
         """Return the nodes on which the update is tried, in their order, and the last snapshot of the cluster.
 
-        That is the holder of a group that runs once, and otherwise all nodes, the holder last. A move or a start is waited
+        That is the holder of a single-instance group, and otherwise all nodes, the holder last. A move or a start is waited
         for.
         """
         if not nodes:

@@ -301,7 +301,7 @@ class LocalNode:
     wall_s: Callable[[], float] = lambda: 0.0
     """The time of day, which only messages use."""
     running_at_address: Callable[[str], Collection[str]] = lambda _volume: ()
-    """The services that run once at the address of a volume's services, and have processes here."""
+    """The single-instance services that are at the address of a volume's services and have processes here."""
     is_awaited: Callable[[str], bool] = lambda _volume: False
     """Whether the start of a service waits for a volume."""
     has_initial_data: Callable[[Volume], bool] = lambda _volume: True

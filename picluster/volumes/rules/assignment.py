@@ -22,7 +22,7 @@ class Assignment:
             name: [service.name for service in services if service.run is RunMode.ONCE and service.address == address]
             for name, address in addresses.items()
         }
-        """The names of the services that run once at the address of each volume's services."""
+        """The names of the single-instance services at the address of each volume's services."""
         self.container_volumes = {volume.name for service in services if service.container for volume in service.volumes}
         self.moving_services = {
             service.name: service.moving_volumes[0]
