@@ -21,7 +21,7 @@
 ##   make ordinary-days      * a switch reboots, a card pauses, no Pi dies: never worse than Docker on one Pi
 ##   make data-safety          an owner's random months over the real planners: no program may start on the wrong data
 ##   make mutants              a sample of small mistakes in the code, which the tests have to notice; under an hour
-##   make release-check      * every test, on the last commit; it goes on where it stopped; hours
+##   make release-check      * every test, on the last commit; it continues where it stopped; hours
 ##
 ## Benchmarks (* needs root):
 ##   make bench                failover beside keepalived, Pacemaker and ucarp; ARGS=--quick shortens it.

@@ -7,6 +7,8 @@ from tests.tiers import ROOT
 
 DURATIONS = ROOT / ".ci/durations"
 PROVEN = ROOT / ".ci/proven"
+PROGRESS = ROOT / ".ci/progress"
+"""The journal of an unfinished release check, without the tests of `make test-all`."""
 
 
 def read_durations(file=DURATIONS):

@@ -1,7 +1,7 @@
 """Runs every test on a clone of the last commit, so that work can go on beside it. It takes hours, and needs root.
 
-After an interruption or a fix it goes on with what has not passed. At the end it records the commit in .ci/proven, and the
-durations in .ci/durations.
+After an interruption or a fix it continues with what has not passed. Commit .ci/progress to continue in another clone. At the
+end it records the commit in .ci/proven, and the durations in .ci/durations.
 """
 
 import argparse
@@ -75,6 +75,23 @@ def proven_commits(names, journal):
     return list(dict.fromkeys(result.commit for result in journal.results() if result.outcome == "passed"))
 
 
+def save_progress(names, journal, file=records.PROGRESS):
+    """Leaves out the fast tests, which are too many to commit. A finished check has no such file."""
+    file.unlink(missing_ok=True)
+    if not proven_commits(names, journal):
+        for result in journal.results():
+            if result.story or result.name in names:
+                Journal(file).add(result)
+
+
+def load_progress(journal, file=records.PROGRESS):
+    """Adds the results from other clones."""
+    known = set(journal.results())
+    for result in Journal(file).results():
+        if result not in known:
+            journal.add(result)
+
+
 def parse(words, names):
     parser = argparse.ArgumentParser(prog="make release-check", description=__doc__)
     parser.add_argument("stages", nargs="*", metavar="STAGE", help=f"only these, of: {', '.join(names)}")
@@ -99,26 +116,31 @@ def main(words):
     names = list(stages(journal, commit, labs=1))
     arguments = parse(words, names)
     if arguments.dry_run:
-        report(names, journal)
+        report(names, journal if journal.path.exists() else Journal(records.PROGRESS))
         return 0
     finished = proven_commits(names, journal)
     if state.exists() and (arguments.anew or (finished and commit not in finished)):
         shutil.rmtree(state)
+    if arguments.anew:
+        records.PROGRESS.unlink(missing_ok=True)
     state.mkdir(exist_ok=True)
+    load_progress(journal)
     print(f"checking {commit[:8]}" + (", without the uncommitted changes" if git("status", "--porcelain") else ""))
     try:
         check(stages(journal, commit, arguments.labs), arguments.stages or names, journal, commit)
     except KeyboardInterrupt:
-        print("interrupted. To go on: make release-check")
+        print("interrupted. To continue: make release-check")
         return 130
+    finally:
+        save_progress(names, journal)
     records.write_durations(records.read_durations() | records.story_durations(journal.latest().values()))
     report(names, journal)
     if commits := proven_commits(names, journal):
         records.write_proven(commits)
-        print("Everything has passed. Commit .ci/proven and .ci/durations")
+        print("Everything has passed. Commit the changes in .ci")
     else:
         failures = f" Failed tests are in {log}." if (log := state / "failures.log").exists() else ""
-        print(f"Not everything has passed yet.{failures} To go on: make release-check")
+        print(f"Not everything has passed yet.{failures} To continue: make release-check")
     return int(bool(set(arguments.stages or names) - journal.passed()))
 
 

@@ -119,3 +119,24 @@ def test_a_check_that_is_resumed_after_a_fix_names_both_commits(tmp_path, capsys
 def test_without_a_known_commit_no_story_is_preferred(tmp_path, proven):
     commit(tmp_path, "only")
     assert changes_since(proven, tmp_path) == {}
+
+
+def test_a_check_continues_in_another_clone(tmp_path):
+    checkout, progress = tmp_path / "checkout", tmp_path / "progress"
+    here, there = Journal(tmp_path / "here"), Journal(tmp_path / "there")
+    stages = {"easy": ["true"], "picky": ["grep", "mended", "file"]}
+    first = commit(checkout, "broken")
+    here.add(Result("a fast test", "passed", 1, first))
+    here.add(Result("a machine test", "passed", 600, first, story="a machine test"))
+    release.check(stages, stages, here, first, checkout)
+    release.save_progress(stages, here, progress)
+
+    release.load_progress(there, progress)
+    assert there.results() == here.results()[1:]
+    second = commit(checkout, "mended")
+    release.check(stages, stages, there, second, checkout)
+    release.load_progress(there, progress)
+    assert [result.name for result in there.results()] == ["a machine test", "easy", "picky", "picky"]
+    assert release.proven_commits(stages, there) == [first, second]
+    release.save_progress(stages, there, progress)
+    assert not progress.exists()
