@@ -30,7 +30,7 @@ def _find_fencing_obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]
     """Yield (problem, fix) for each reason against fencing: no single-instance service, a missing or shared plug, or
     Wi-Fi."""
     if not floating.once:
-        yield "this address has no run-once service, so it moves faster than an outlet can switch", "Delete `fence`"
+        yield "this address has no single-instance service, so it moves faster than an outlet can switch", "Delete `fence`"
         return
     for name in floating.candidate_names:
         node = nodes.get(name)

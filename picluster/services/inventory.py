@@ -182,7 +182,7 @@ def _read_address_timing(
         "lease_ms", SHORTEST_LEASE_MS, LONGEST_LEASE_MS, ONCE_LEASE_MS if runs_once else timing.lease_ms
     )
     if runs_once and lease_ms < SHORTEST_ONCE_LEASE_MS:
-        problem = f"{lease_ms} ms is too short to stop a service that must not run twice"
+        problem = f"{lease_ms} ms is too short to stop a single-instance service"
         section.add(
             "lease_ms", problem, f"Use {SHORTEST_ONCE_LEASE_MS} or more, or omit it for the default of {ONCE_LEASE_MS}"
         )

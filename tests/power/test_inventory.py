@@ -51,7 +51,7 @@ def test_it_is_off_where_nobody_asks_for_it():
         (stack('power = { kind = "fence", agent = "fence_netio" }'), "pi2 has no outlet that other nodes could switch"),
         (stack('power = { kind = "shelly", host = "192.168.1.43" }'), "pi2 shares its outlet with pi3"),
         (stack(f'interface = "wlan0"\n{PLUG}'), "pi2 is connected by Wi-Fi (wlan0)"),
-        (stack(PLUG, STACK.replace('address = "home"', 'run = "everywhere"')), "has no run-once service"),
+        (stack(PLUG, STACK.replace('address = "home"', 'run = "everywhere"')), "has no single-instance service"),
         (stack(PLUG, STACK.replace("fence = true", 'fence = "yes"')), "text in quotes"),
     ],
 )

@@ -18,7 +18,7 @@ class Difference(Enum):
         'Set restart: "no" to prevent this',
     )
     JOBS_RUN_AGAIN = (
-        "a one-off container runs again at each start of its app, including after a takeover",
+        "a one-shot container runs again at each start of its app, including after a takeover",
         "Make sure that it is safe to run twice",
     )
     EARLY_CHECKS = (

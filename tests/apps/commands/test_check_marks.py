@@ -271,7 +271,7 @@ def test_a_folder_in_the_place_of_a_file_is_doubted(desk, capsys):
 def test_a_server_that_restarts_on_failure_is_not_called_one_off(desk, capsys, keys, is_job):
     write_service(desk, f"image: a, restart: on-failure{keys}", app="side")
     assert main(["services", "add", "./side", "--yes"]) == 0
-    assert ("one-off" in capsys.readouterr().out) is is_job
+    assert ("one-shot container runs again" in capsys.readouterr().out) is is_job
 
 
 def test_a_file_whose_services_are_commented_out_is_still_a_compose_file(desk, capsys):
