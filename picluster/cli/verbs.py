@@ -62,7 +62,7 @@ VERBS = {
 COMPOSE_WORDS = {
     "ps": "list your apps and where they run",
     "start": "start an app that was stopped",
-    "stop": "stop an app until you start it again",
+    "stop": "stop an app and keep it stopped",
     "restart": "restart an app",
     "exec": "run a command or a shell in an app's container",
     "cp": "copy files to or from an app's container",

@@ -1,4 +1,4 @@
-"""Run the agent in the foreground. This daemon holds and hands over floating addresses. SIGTERM and SIGINT end it.
+"""Run the agent in the foreground. This daemon holds and hands over floating addresses. SIGTERM or SIGINT stops it.
 
     picluster agent --config agent.toml    run the agent with this configuration file
     picluster agent --check                print what this machine's kernel supports, and start nothing

@@ -1,8 +1,8 @@
-"""Back up the data of services now, or list the backups.
+"""Back up service data now, or list the backups.
 
     picluster backup                back up all services, each on the node where it runs
     picluster backup wiki           back up only this service
-    picluster backup --list         list the backup versions, and when each service's restore was last rehearsed
+    picluster backup --list         list the backup versions and each service's last restore rehearsal
     picluster backup --repair       read the whole repository, and fix any damage
     picluster backup --sheet        show a printable recovery sheet, for `picluster recover` after a total loss
 

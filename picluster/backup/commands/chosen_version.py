@@ -50,7 +50,7 @@ class VersionOptions(InventoryOption, JsonOption, PlaceOptions):
         parse=parse_latest_time,
         metavar="TIME",
         exclusive="version",
-        help=f"use the latest backup as of this time (a date includes that day): {TIME_EXAMPLES} (default: the newest)",
+        help=f"use the latest backup as of this time (dates are inclusive): {TIME_EXAMPLES} (default: the newest)",
     )
     id: str = option(
         "--id", default="", exclusive="version", help="use the version with this ID, as shown by picluster backup --list"

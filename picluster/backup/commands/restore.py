@@ -11,7 +11,7 @@ data is backed up, and it starts with the restored data. If the volume is a mirr
 stops before the download. If the newest backup is incomplete or much smaller than earlier ones, choose one with --id.
 See docs/guides/backup.md.
 
-Exit code 0: done; 1: the service does not run with the restored data; 2: the data was not restored.
+Exit code 0: done; 1: the data was restored, but the service is not running; 2: the data was not restored.
 """
 
 from __future__ import annotations

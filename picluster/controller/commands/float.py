@@ -1,4 +1,4 @@
-"""Turn the address of your old Docker machine into a floating IP, so that devices can keep using it when that machine fails.
+"""Turn the address of your old Docker machine into a floating IP, so that it keeps working when that machine is off.
 
     picluster float 192.168.1.11           float this address; if it belongs to a Pi, that Pi gets a new one
     picluster float 192.168.1.11 --undo    return the address to the old machine

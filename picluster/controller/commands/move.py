@@ -1,6 +1,6 @@
 """Move a floating address and its services to another node.
 
-    picluster move web --to pi3            move web to pi3; run it on web's holder or any machine with the inventory
+    picluster move web --to pi3            move web to pi3; works on web's holder or any machine with the inventory
     picluster move web --to pi3 -i home    move web in the cluster named home, if you have several inventories
     picluster move --balance               spread the apps over the Pis, one at a time
 

@@ -47,9 +47,7 @@ FIRST_BOOT_S = 1_800.0
 
 
 class InstallOptions(InventoryWord, WheelsOption, YesOption):
-    with_edits: bool = flag(
-        "--with-edits", help="install the services as this inventory defines them (default: as currently deployed)"
-    )
+    with_edits: bool = flag("--with-edits", help="also apply the inventory's pending edits to services")
 
 
 class AddOptions(InstallOptions):

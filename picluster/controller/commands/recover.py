@@ -1,6 +1,6 @@
 """Recover the cluster after losing Pis, cards or this computer.
 
-    picluster recover                                find what is left, and recover from it after confirmation
+    picluster recover                                find what is left, and rebuild from it after confirmation
     picluster recover --dry-run                      only show what was found, and what would be lost
     picluster recover --use wiki=3fa9c1d2            choose a service's data if recover cannot decide
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
@@ -52,9 +52,7 @@ class RecoverOptions(InventoryWord, YesOption):
         metavar="NAME=DATA",
         help="use this data for a service; recover prints the choices",
     )
-    with_edits: bool = flag(
-        "--with-edits", help="install the services as this inventory defines them (default: as currently deployed)"
-    )
+    with_edits: bool = flag("--with-edits", help="also apply the inventory's pending edits to services")
     dry_run: bool = flag("--dry-run", help="show what was found without changing any node")
     wheels: Path | None = option(
         "--wheels",

@@ -1,4 +1,4 @@
-"""Uninstall picluster from a node, and restore the files that it replaced. The data of services is kept.
+"""Uninstall picluster from a node, and restore the files that it replaced. Service data is kept.
 
     picluster reset pi3    uninstall picluster from pi3
 

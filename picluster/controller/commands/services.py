@@ -47,7 +47,7 @@ COMMAND = CommandGroup(
         "move apps and their data from the Pis to a Docker host",
         "picluster.controller.old_addresses.commands.export",
         "    picluster services export immich --to me@nas    run immich under Docker on nas from now on\n\n"
-        "The named apps move together. If any responds differently there than on the Pis, all are moved back.\n"
+        "The named apps move together. If one responds differently there than on the Pis, all are moved back.\n"
         "After an interruption, run the command again. See docs/guides/moving-in.md.",
     ),
     Subcommand(
@@ -130,7 +130,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "stop",
-        "stop a service on all nodes until you start it again",
+        "stop a service on all nodes and keep it stopped",
         "picluster.services.commands.orders:STOP",
         "    picluster services stop immich    stop all containers of the app immich\n\nSee docs/guides/services.md.",
     ),

@@ -67,7 +67,7 @@ class UpOptions(
     AcceptDifferencesOption,
 ):
     targets: tuple[str, ...] = words(
-        "NAME", completes=Completion.INVENTORIES, help="the inventory, or apps and services (default: all)"
+        "NAME", completes=Completion.INVENTORIES, help="an inventory, or what to deploy (default: all apps and services)"
     )
     detach: bool = flag("-d", "--detach", help="has no effect; accepted for compatibility with docker compose up")
     only: tuple[str, ...] = option(

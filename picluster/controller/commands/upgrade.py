@@ -3,13 +3,13 @@
     picluster upgrade               install this machine's version on every node
     picluster upgrade --dry-run     only show the plan
 
-If a node is unhealthy after its upgrade, the others keep their version. No voter is restarted while the
-majority depends on it. After an interruption, run the command again. See docs/guides/nodes.md.
+If a node is unhealthy after its upgrade, the others keep their version. No voter is restarted while it is
+needed for quorum. After an interruption, run the command again. See docs/guides/nodes.md.
 
 This command updates picluster itself. `picluster update` looks for newer images of your apps, and
 `picluster system-update` updates the nodes' Debian packages.
 
-Exit code 0: all nodes are upgraded and the cluster is healthy; 1: only some are; 2: none.
+Exit code 0: all nodes are upgraded and the cluster is healthy; 1: only some are upgraded; 2: none.
 """
 
 from __future__ import annotations

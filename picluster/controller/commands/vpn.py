@@ -1,9 +1,9 @@
-"""List, add or remove the phones and laptops that may connect to your home's VPN.
+"""List, add or remove the phones and laptops that may connect to your home VPN.
 
     picluster vpn              list the devices
     picluster vpn add phone    let a new device connect
 
-First run `picluster services add wireguard`. Adding and removing a device both run `picluster up`. A device's key is
+First run `picluster services add wireguard`. Both `add` and `remove` run `picluster up`. A device's key is
 shown once, and is not stored. See docs/guides/vpn.md.
 
 Exit code 0: done; 1: some nodes did not get the change, so run `picluster up` again; 2: no node got it.
@@ -201,10 +201,10 @@ def apply_server_configuration(path: Path, file: Path, before: str, after: str, 
             raise
         if up_round.plan.refusals:
             replace_file_without_backup(file, before.encode())
-            raise RefusedPlanError("the devices are unchanged. Fix the problem above, then run this command again")
+            raise RefusedPlanError("no VPN device was changed. Fix the problem above, then run this command again")
         if up_round.report is None:
             replace_file_without_backup(file, before.encode())
-            raise PiclusterError("the devices are unchanged")
+            raise PiclusterError("no VPN device was changed")
         return up_run.print_result(up_round.plan, up_round.report)
 
 

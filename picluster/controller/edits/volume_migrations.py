@@ -108,7 +108,7 @@ def refuse_missing_data(situation: EditSituation, old: Volume, volume: Volume) -
     needs = FolderNeeds(situation.asked, situation.seen)
     for node in (node for node in old.nodes if node in situation.seen and (old.path != volume.path or volume.is_copied)):
         if needs.judge_start(node, old).verdict is not Verdict.START:
-            reason = f"{old.path} on {node} does not have the data of {old.name}"
+            reason = f"{old.path} on {node} does not contain {old.name}'s data"
             yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, "Recover the data first: picluster recover")
 
 

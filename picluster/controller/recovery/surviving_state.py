@@ -30,7 +30,7 @@ from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_before
 from picluster.volumes.rules.uncopied_folders import Folder
 
-CANNOT_LIST_YET = "no node can list the backups before it is set up"
+CANNOT_LIST_YET = "backups cannot be listed until a node is set up"
 FIRST_DATA = Stamp()
 """The stamp of the directory into which an edit has copied the data with which a volume is to begin."""
 OUTDATED_POSITION = "1-1"

@@ -40,7 +40,7 @@ _CACHE_SIZE = 256
 _NO_SUCH_FAMILY = {errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT, errno.EADDRNOTAVAIL}
 _ADVICE_BY_ERRNO = {
     errno.EADDRINUSE: "Another agent or program is using this port: stop it, or give the cluster another port",
-    errno.EADDRNOTAVAIL: "No interface has this address: correct `hosts`, or delete it to listen everywhere",
+    errno.EADDRNOTAVAIL: "No interface has this address: fix the `hosts` key, or omit it to listen everywhere",
     errno.EACCES: "Ports below 1024 need CAP_NET_BIND_SERVICE: choose a higher one",
 }
 

@@ -1,6 +1,6 @@
 """Run a command for each of many files, using the cores of all nodes.
 
-    picluster spread -- ffmpeg -i {} {.}.mp4 ::: *.mov                convert each film on a node with a free core
+    picluster spread -- ffmpeg -i {} {.}.mp4 ::: *.mov                convert each video on a node with a free core
     picluster spread -- python3 render.py {} ::: $(seq 500)           run a script once for each of 500 numbers
     picluster spread --dry-run -- ffmpeg -i {} {.}.mp4 ::: *.mov      show how many tasks each node would run at once
     picluster spread --example                                        render a Mandelbrot picture, and plot the speed-up
@@ -58,7 +58,7 @@ class TaskOptions(Options):
     """The options that say how inputs become pieces. They are those of GNU parallel."""
 
     retries: str | None = option(
-        "--retries", metavar="N", help="run a failed command up to N times, on another node if possible (default: once)"
+        "--retries", metavar="N", help="try each command up to N times, on another node if possible (default: 1)"
     )
     delay: str | None = option("--delay", metavar="S", help="wait this many seconds between starting tasks (default: 0)")
     halt: str | None = option(

@@ -2,7 +2,7 @@
 
     picluster lab up         boot three virtual Pis
     picluster lab cut pi1    cut the power of pi1
-    picluster lab down       end the lab
+    picluster lab down       stop the lab
 
 The subcommands cut, plug, freeze, thaw and reboot print the outage seen by a client sending 1,000 requests a second.
 See docs/project/lab.md.
@@ -91,7 +91,7 @@ class LabFlashOptions(PiOptions):
     secrets: str | None = option(
         "--secrets",
         metavar="DIR",
-        help="use a card written by picluster, with the keys in this folder (default: a stock card)",
+        help="flash the card with picluster, using keys from this folder (default: a stock card)",
     )
 
 

@@ -4,7 +4,7 @@
     picluster availability --since 7d       show the last week; 2h, yesterday and 2026-12-10 work too
     picluster availability --svg home.svg   also save a picture
 
-Availability is the share of recorded time in which an address had a holder. The records are read from the
+Availability is the percentage of recorded time that an address had a holder. The records are read from the
 nodes over SSH. docs/help/events.md says how long they are kept.
 
 Exit code 0: all nodes were read; 1: only some; 2: none.

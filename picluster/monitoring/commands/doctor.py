@@ -42,7 +42,7 @@ class DoctorOptions(InventoryOption):
     all: bool = flag("--all", help="also list the checks that passed")
     json: bool = flag("--json", exclusive="output", help="print all findings as JSON")
     report: bool = flag(
-        "--report", exclusive="output", help="write a file for a bug report, with versions, boards, events and crashes"
+        "--report", exclusive="output", help="write a file for a bug report, with versions, Pi models, events and crashes"
     )
     yes: bool = flag("-y", "--yes", help="save the --report file without asking")
 

@@ -5,7 +5,7 @@
     picluster power pi1,pi2 off        cut the power of both at once; unsaved data is lost
     picluster power pi1 on             turn pi1 on
 
-It waits for the outlet to report its new state. It needs --force to switch off voters that the majority depends on,
+It waits for the outlet to report its new state. It needs --force to switch off voters needed for quorum,
 and a separate confirmation to switch off the machine you are on. For a clean shutdown, use `picluster shutdown`. See
 docs/guides/power.md.
 
@@ -56,7 +56,7 @@ class PowerOptions(InventoryOption, YesOption, OwnMachineOption):
         "NODES", parse=split_names, completes=Completion.NODES, help=f"the nodes to switch, such as pi1,pi2, or {ALL}"
     )
     action: str = word("|".join(ACTIONS), choices=ACTIONS, help="turn the power on or off, cycle it, or show its state")
-    force: bool = flag("--force", help="skip the checks, and cut the power even if no majority of voters is left")
+    force: bool = flag("--force", help="skip the checks, and cut the power even if quorum would be lost")
     dry_run: bool = flag("--dry-run", help="only show the outlets that would be switched, and their current state")
     json: bool = flag("--json", help="print the result as JSON (off and cycle need --yes)")
 

@@ -10,7 +10,7 @@ See docs/guides/nodes.md.
 This command updates only the operating system. `picluster update` updates the container images of your apps, and
 `picluster upgrade` installs a new version of picluster itself on the nodes.
 
-Exit code 0: all nodes are up to date, or --dry-run has listed all updates; 1: only some are; 2: none.
+Exit code 0: all nodes are up to date (or --dry-run succeeded); 1: only some are up to date; 2: none.
 """
 
 from __future__ import annotations

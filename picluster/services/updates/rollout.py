@@ -168,7 +168,7 @@ class Rollout:
             outcome.is_tried = any(self._fetch_installed_digest(group, name) in digests for name in other_nodes)
             if follows or (other_nodes and not outcome.is_tried) or not nodes:
                 fix = f"Run this again and include {' and '.join(other_nodes)}" if other_nodes else "Run this again"
-                outcome.failure = f"{outcome.subject} is unchanged because no node has tried the change. {fix}"
+                outcome.failure = f"{outcome.subject} is unchanged because no node has tested the change. {fix}"
         if outcome.failure:
             self.send_each(untried_nodes, FinishUpdate(group.name, outcome.id, Conclusion.OLD))
             return

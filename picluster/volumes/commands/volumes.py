@@ -154,7 +154,7 @@ COMMAND = CommandGroup(
     _build_action(
         "accept",
         "use a node's older copy if the node with the newest data is permanently lost",
-        "The node must hold the service's address. The service continues without the newer changes.\n\n"
+        "The chosen node must hold the service's address. The service continues without the newer changes.\n\n"
         "    picluster volumes accept pages --node pi2    use pi2's older copy",
     ),
     _build_action(
@@ -167,7 +167,7 @@ COMMAND = CommandGroup(
         "discard",
         "discard a node's data, so that another node's data can replace it",
         "Use this if an outdated copy leaves no room for a new one. The node has no copy until the new one arrives.\n"
-        "For a mirror, use it after accepting the other node's older copy, which then overwrites the newer data.\n\n"
+        "For a mirror, run this after accepting the other node's older copy, which overwrites the newer data.\n\n"
         "    picluster volumes discard pages --node pi1    let the other copy replace pi1's",
     ),
     _build_action(

@@ -155,7 +155,7 @@ class LastChanges:
             is_early = self._node.now_ns() < self._majority_ns[volume.name] + LAST_WRITER_WAIT_S * NS_PER_S
             if is_early and self._is_unsettled_since_boot(volume):
                 raise VolumeWaitsError(f"waits up to {LAST_WRITER_WAIT_S} s for {writer}, which wrote last") from error
-            self._node.log(f"{volume.name}: continues without the last changes of {writer}: {error}")
+            self._node.log(f"{volume.name}: continuing without {writer}'s latest writes: {error}")
             return False
         return True
 

@@ -78,7 +78,7 @@ def test_a_folder_takes_its_files_to_another_volume_and_what_was_set_aside_comes
         stage.settled("album", nodes=PIS, most_s=120.0)
         [waiting] = {"pi1", "pi2"} - {holder := owner.holder("album")}
         compose.write_text(COMPOSE.format(2))
-        assert "no node has tried the change" in owner.asks(f"up --yes --limit {waiting}", 1)
+        assert "no node has tested the change" in owner.asks(f"up --yes --limit {waiting}", 1)
         stage.world.cut(waiting)
         stage.world.flash(waiting, card_of(stage, waiting))
         stage.world.plug(waiting)
