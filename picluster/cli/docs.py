@@ -1,4 +1,4 @@
-"""Show the manual of this version.
+"""Show this version's manual.
 
     picluster docs              list the pages by purpose, with their titles
     picluster docs backup       show one page; its path in the repository works too

@@ -86,7 +86,7 @@ def make_term_change_event(floating: FloatingAddress, term_ns: int, lease_ns: in
 
 def make_address_in_use_event(floating: FloatingAddress, mac: str) -> Event:
     """Return the event that the address was not taken, because a machine outside the cluster answered the probe."""
-    text = f"{floating.name} ({floating.address}) is in use by another machine, {mac}: not claimed"
+    text = f"{floating.name} ({floating.address}) is in use by another machine, {mac}, so it was not claimed"
     return Event(EventKind.CONFLICT, Severity.BAD, text, floating.name, reason=mac)
 
 

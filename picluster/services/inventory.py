@@ -56,7 +56,7 @@ def _warn_of_useless_copies(section: Table, service: Service, services: Sequence
     volumes_at_address = (volume for other in services if other.address == service.address for volume in other.volumes)
     copied = [volume.name for volume in service.mounted_volumes if volume.name in service.moving_volumes]
     if copied and (pinned := next((volume for volume in volumes_at_address if len(volume.nodes) == 1), None)):
-        problem = f"{copied[0]} is copied, but {pinned.name} keeps {service.name} on {pinned.nodes[0]}"
+        problem = f"{copied[0]} is replicated, but {pinned.name} pins {service.name} to {pinned.nodes[0]}"
         section.warn("volumes", problem, f'Give [volumes.{pinned.name}] the same nodes and set keep = "10 s"')
 
 

@@ -16,7 +16,7 @@ INTRODUCTION = f"""# Commands
 This page lists each command's help, as `picluster COMMAND --help` prints it. As a rule, the exit code 0 means done or
 healthy, 1 partly done or degraded, and 2 not done or down.
 
-Commands find the inventory by themselves if there is only one, here or in `inventory/`. Otherwise name it with `-i` or
+Commands find the inventory if the current folder or `inventory/` has just one. Otherwise name it with `-i` or
 `--inventory`, as in `-i home` or `-i ~/pis/home.toml`. That option is not repeated below.
 
 These `services` subcommands also work without the `services` prefix: {", ".join(f"`{name}`" for name in COMPOSE_WORDS)}."""

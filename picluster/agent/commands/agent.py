@@ -5,7 +5,7 @@
     picluster agent --clean-up             remove the addresses left behind by a killed agent
 
 On a node, systemd starts the agent.
-Its configuration file names this machine's node and its inventory (docs/reference/inventory.md has every key):
+Its configuration file names this machine's node and its inventory (see docs/reference/inventory.md):
 
     node = "pi1"
     inventory = "cluster.toml"
@@ -14,7 +14,7 @@ Its configuration file names this machine's node and its inventory (docs/referen
 The agent logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
 
 With --check it starts nothing and changes nothing. It prints which protections this machine's kernel supports,
-and how to enable missing ones; exit code 0 if all are supported, 1 if not. docs/concepts/failover.md explains each one.
+and how to enable missing ones; exit code 0 if all are supported, 1 if not. See docs/concepts/failover.md.
 
 With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
 whenever the agent exits (docs/reference/provisioning.md). Clean-up is refused while an agent is running.

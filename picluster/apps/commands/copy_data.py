@@ -52,7 +52,7 @@ class CopyOptions(InventoryOption, YesOption, DryRunOption):
         metavar="[USER@HOST:]FOLDER",
         help="the folder from which Docker ran the app (default: the folder of its Compose file on this computer)",
     )
-    stopped: bool = flag("--stopped", help="confirm that the app is stopped on the old machine (default: ask Docker there)")
+    stopped: bool = flag("--stopped", help="assume that the app is stopped on the old machine (default: ask Docker there)")
 
 
 def run(options: CopyOptions) -> int:

@@ -3,7 +3,7 @@
     picluster rehearse wiki                  test whether wiki would run with its newest backup
     picluster rehearse wiki --at yesterday   test yesterday's last backup
 
-The newest backup is restored into a spare directory on the service's node. A second copy of the service
+The newest backup is restored into a scratch directory on the service's node. A second copy of the service
 starts there, without network or devices, and must pass the service's health check. Then the copy is removed.
 See docs/guides/backup.md.
 

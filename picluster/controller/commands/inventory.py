@@ -10,7 +10,7 @@ For Ansible, save the two lines below as an executable `pis.sh`, then run `ansib
     #!/bin/sh
     exec picluster inventory /path/to/home.toml --ansible "$@"
 
-The groups are voters, witnesses and candidates. docs/reference/inventory.md lists all the keys.
+The groups are voters, witnesses and candidates. For all keys, see docs/reference/inventory.md.
 """
 
 from __future__ import annotations

@@ -115,7 +115,7 @@ COMMAND = CommandGroup(
         "picluster.services.commands.rehearse_takeovers",
         "    picluster services rehearse           test the takeover of every app\n"
         "    picluster services rehearse immich    test the takeover of one app\n\n"
-        "That node starts the app on a snapshot of its copy of the data, while the real app keeps running. To test\n"
+        "The successor starts the app on a snapshot of its replica, while the real app keeps running. To test\n"
         "restoring a backup instead, use `picluster rehearse`. See docs/guides/takeovers.md. Exit code 0: each\n"
         "app passed its rehearsal.",
     ),

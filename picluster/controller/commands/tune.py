@@ -68,7 +68,7 @@ class TuneOptions(Options):
         parse=positive,
         default=1.0,
         metavar="N",
-        help="acceptable number of unwanted moves per year (default: 1)",
+        help="acceptable number of false failovers per year (default: 1)",
     )
     json: bool = flag("--json", help="print the measurements and the recommendation as JSON")
     apply: bool = flag(

@@ -130,7 +130,7 @@ def _read_row(row: bytes) -> Vitals:
     if added and all(numbers[name] == _UNKNOWN[name] for name in added):
         raise make_malformed_error("the vitals have room for readings that were not measured")
     if any(numbers[flag] not in (0, 1, _UNKNOWN[flag]) for flag in _FLAGS):
-        raise make_malformed_error("a vitals flag is neither 0 nor 1")
+        raise make_malformed_error("a sensor flag is neither 0 nor 1")
     readings = {name: _FROM_WIRE.get(name, int)(number) for name, number in numbers.items() if number != _UNKNOWN[name]}
     return Vitals(**cast("Any", readings))
 

@@ -5,7 +5,7 @@ load.
     picluster check home --expand     show the sections that the apps of home.toml expand to
 
 The output ends by showing whether each app and service can fail over. Every error is reported
-with its line number and a fix. docs/reference/inventory.md lists all keys.
+with its line number and a fix. For all keys, see docs/reference/inventory.md.
 
 Exit code 0: the inventory is valid; 2: it has errors.
 """
@@ -102,7 +102,7 @@ def describe_service_placement(inventory: Inventory, service: Service) -> str:
         return f"{prefix} on {nodes}, without an address"
     address = f"{floating.name} ({floating.address})"
     if service.run is RunMode.EVERYWHERE:
-        return f"{prefix} on {nodes}; {address} is held by a node where it is healthy"
+        return f"{prefix} on {nodes}; {address} follows a healthy instance"
     if len(homes) < 2:
         return f"{prefix} where {address} is, only on {nodes or 'a node with all of its data'}"
     outage_s = (floating.timing or inventory.configuration.timing).longest_outage_ms() / 1_000

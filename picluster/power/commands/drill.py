@@ -11,7 +11,7 @@ If the node has a smart plug, its power is cut and restored afterwards. Otherwis
 immediately. Services are not stopped first. The drill is refused if no other node could take over. It is also
 refused if the cluster already has problems, unless you give --force. See docs/guides/takeovers.md.
 
-Exit code 0: the outage was no longer than your lease allows and the node is back; 1: the outage was too long, the
+Exit code 0: the outage was as short as your lease predicts and the node is back; 1: the outage was too long, the
 measurement was inconclusive, or the node is not back; 2: nothing was done.
 """
 

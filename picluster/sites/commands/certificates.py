@@ -215,7 +215,7 @@ ROOT_DETAILS = """\
     picluster certificates root                   write a file such as home-root.crt here
     picluster certificates root --to Downloads    write it into the directory Downloads
 
-With this certificate, phones and laptops open your sites in private domains, such as .home, without a warning.
+With this certificate, phones and laptops trust your sites under private domains, such as .home.
 See docs/guides/certificates.md."""
 
 COMMAND = CommandGroup(

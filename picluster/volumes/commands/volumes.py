@@ -167,7 +167,7 @@ COMMAND = CommandGroup(
         "discard",
         "discard a node's data, so that another node's data can replace it",
         "Use this if an outdated copy leaves no room for a new one. The node has no copy until the new one arrives.\n"
-        "For a mirror, run this after accepting the other node's older copy, which overwrites the newer data.\n\n"
+        "For a mirror, first accept the other node's older copy, then run this to overwrite the newer data.\n\n"
         "    picluster volumes discard pages --node pi1    let the other copy replace pi1's",
     ),
     _build_action(

@@ -12,7 +12,7 @@ from picluster.core.texts.amounts import join_with_and
 
 class AcceptDifferencesOption(Options):
     accept_differences: bool = flag(
-        "--accept-differences", help="do not roll back if an app's responses change after the move; not implied by --yes"
+        "--accept-differences", help="do not roll back if a migrated app's responses change; not implied by --yes"
     )
 
 

@@ -223,7 +223,7 @@ def _refuse_links_above_inner_folders(pair: FolderPair, source: Listing) -> None
         ancestor = inner
         while ancestor := posixpath.dirname(ancestor):
             if (entry := source.get(ancestor.encode(errors="surrogateescape"))) and not entry.is_folder:
-                problem = f"{pair.source}/{inner} is mounted through the link {ancestor}"
+                problem = f"{pair.source}/{inner} is mounted through the symlink {ancestor}"
                 raise PiclusterError(
                     f"{problem}. Use its real path in the Compose file, both here and on the old machine. "
                     "Then run docker compose up -d on that machine"
