@@ -18,7 +18,7 @@ VERBS = {
     "vpn": "list, add or remove the devices that may connect from outside",
     "backup": "back up service data, or list the backups",
     "restore": "restore a service's data from a backup",
-    "recover": "recover the cluster after losing Pis, cards or this computer",
+    "recover": "recover the cluster after losing Pis, cards or your computer",
     "rehearse": "test a restore without touching the running service",
     "status": "show the state; exit code 0 healthy, 1 degraded, 2 down",
     "watch": "show the live dashboard of a running cluster",

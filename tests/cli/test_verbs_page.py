@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/reference/commands.md"
 INTRODUCTION = f"""# Commands
 
-This page lists each command's help, as `picluster COMMAND --help` prints it. As a rule, the exit code 0 means done or
+This page lists each command's help, as `picluster COMMAND --help` prints it. As a rule, exit code 0 means done or
 healthy, 1 partly done or degraded, and 2 not done or down.
 
 Commands find the inventory if the current folder or `inventory/` has just one. Otherwise name it with `-i` or

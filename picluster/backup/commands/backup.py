@@ -47,7 +47,7 @@ class BackupOptions(InventoryOption, PlaceOptions):
     services: tuple[str, ...] = words(
         "SERVICE", completes=Completion.SERVICES, help="the apps or services to back up or list (default: all)"
     )
-    list: bool = flag("--list", exclusive="action", help="list the stored versions of each service instead of backing up")
+    list: bool = flag("--list", exclusive="action", help="list each service's backups instead of backing up")
     repair: bool = flag("--repair", exclusive="action", help="read the whole repository and repair any damage")
     sheet: bool = flag(
         "--sheet", exclusive="action", help="show the backup password and the steps to recover a lost cluster, for printing"

@@ -44,7 +44,7 @@ def parse_latest_time(text: str) -> float:
 class VersionOptions(InventoryOption, JsonOption, PlaceOptions):
     """The options that choose a service and one of its backup versions."""
 
-    service: str = word("SERVICE", completes=Completion.SERVICES, help="the app or service whose backup to use")
+    service: str = word("SERVICE", completes=Completion.SERVICES, help="the app or service to restore")
     at_s: float | None = option(
         "--at",
         parse=parse_latest_time,

@@ -104,7 +104,7 @@ COMMAND = CommandGroup(
         "kept",
         "list, restore or delete the earlier data that picluster has set aside",
         "picluster.services.commands.kept_data",
-        "    picluster services kept                       list the kept data on all nodes, with age and size\n"
+        "    picluster services kept                       list set-aside data on all nodes, with age and size\n"
         "    picluster services kept --restore 3fa9c1d2    restore this data and set the current data aside\n"
         "    picluster services kept --delete 3fa9c1d2     permanently delete this data\n\n"
         "See docs/guides/volumes.md.",

@@ -115,7 +115,7 @@ class LogOptions(Options):
         "--lines",
         parse=parse_count_or_all,
         metavar="N",
-        help="show the last N lines of the log, or all lines if N is all (default: 50; with --since, all)",
+        help="show the last N lines of the log; `all` shows every line (default: 50; with --since, all)",
     )
     since: datetime | None = option(
         "--since",

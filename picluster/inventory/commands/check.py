@@ -2,7 +2,7 @@
 load.
 
     picluster check                   check the inventory in this folder; no Pi is contacted
-    picluster check home --expand     show the sections that the apps of home.toml expand to
+    picluster check home --expand     show the sections that the apps in home.toml expand to
 
 The output ends by showing whether each app and service can fail over. Every error is reported
 with its line number and a fix. For all keys, see docs/reference/inventory.md.

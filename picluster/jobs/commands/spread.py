@@ -93,7 +93,7 @@ class SpreadOptions(TaskOptions, InventoryOption, LimitOption, JsonOption):
         parse=parse_job_count,
         default="100%",
         metavar="N",
-        help="how many tasks each node runs at once: a number, or 50%, +1 or -1 relative to its cores (default: 100%)",
+        help="how many tasks each node runs at once: a count, or relative to its cores, as in 50% or -1 (default: 100%)",
     )
     timeout: float | None = option(
         "--timeout",

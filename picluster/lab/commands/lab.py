@@ -1,7 +1,7 @@
 """Run a lab of virtual Pis that each boot Debian with systemd and run the agent as a service. Needs root.
 
     picluster lab up         boot three virtual Pis
-    picluster lab cut pi1    cut the power of pi1
+    picluster lab cut pi1    cut power to pi1
     picluster lab down       stop the lab
 
 The subcommands cut, plug, freeze, thaw and reboot print the outage seen by a client sending 1,000 requests a second.
@@ -76,7 +76,7 @@ class LabStatusOptions(JsonOption):
 
 class CableOptions(JsonOption):
     pi: str = word("PI", default="", exclusive="which", help="the name of a virtual Pi, such as pi1")
-    all: bool = flag("--all", exclusive="which", help="switch the power of all Pis at once")
+    all: bool = flag("--all", exclusive="which", help="apply to all Pis at once")
 
 
 class PiOptions(JsonOption):
@@ -314,8 +314,7 @@ COMMAND = CommandGroup(
         "cut",
         "pull a virtual Pi's power cable, and print the outage",
         Command(CableOptions, partial(run_power_action, "cut")),
-        "    picluster lab cut pi1      cut the power of pi1\n"
-        "    picluster lab cut --all    cut the power of all Pis at once",
+        "    picluster lab cut pi1      cut power to pi1\n    picluster lab cut --all    cut power to all Pis at once",
     ),
     Subcommand(
         "plug",
@@ -369,7 +368,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "flash",
-        "put a new card into a Pi of a lab that was started with --fresh, and boot it",
+        "boot a Pi from a new card, in a lab started with --fresh",
         Command(LabFlashOptions, run_flash),
         "    picluster lab flash pi2    replace pi2's card; its files are lost",
     ),

@@ -4,7 +4,7 @@
     picluster doctor pi2 -i home       check one node of the cluster named home
     picluster doctor --all             also list what is fine
     picluster doctor --report          show and save a bug report file, without secrets
-    sudo picluster doctor              on a Pi without an inventory, check that Pi alone, even without a network
+    sudo picluster doctor              on a Pi without an inventory, check only that Pi, even without a network
 
 This command changes nothing. For all checks, see docs/help/doctor.md.
 

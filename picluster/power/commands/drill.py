@@ -102,7 +102,7 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
     by: str | None = option(
         "--by",
         choices=CUT_METHODS,
-        help="cut the node's power, or crash its kernel by sysrq (default: power, if the node has a plug)",
+        help="cut the node's power, or crash its kernel by sysrq (default: power, if it is on a smart plug)",
     )
     force: bool = flag("--force", help="run the drill even if the cluster already has problems")
     history: bool = flag("--history", help="show the results of earlier drills instead of running one")

@@ -2,14 +2,14 @@
 
     picluster power all status         show which nodes have power
     picluster power pi1 cycle          switch pi1 off and on again, if it hangs or was shut down
-    picluster power pi1,pi2 off        cut the power of both at once; unsaved data is lost
+    picluster power pi1,pi2 off        cut power to both at once; unsaved data is lost
     picluster power pi1 on             turn pi1 on
 
 It waits for the outlet to report its new state. It needs --force to switch off voters needed for quorum,
 and a separate confirmation to switch off the machine you are on. For a clean shutdown, use `picluster shutdown`. See
 docs/guides/power.md.
 
-Exit code 0: all nodes were switched; 1: only some; 2: none.
+Exit code 0: all nodes succeeded; 1: only some; 2: none.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ QUESTIONS = {"off": "Cut the power to {}?", "cycle": "Power-cycle {}?"}
 
 class PowerOptions(InventoryOption, YesOption, OwnMachineOption):
     nodes: tuple[str, ...] = word(
-        "NODES", parse=split_names, completes=Completion.NODES, help=f"the nodes to switch, such as pi1,pi2, or {ALL}"
+        "NODES", parse=split_names, completes=Completion.NODES, help=f"the target nodes, such as pi1,pi2, or {ALL}"
     )
     action: str = word("|".join(ACTIONS), choices=ACTIONS, help="turn the power on or off, cycle it, or show its state")
     force: bool = flag("--force", help="skip the checks, and cut the power even if quorum would be lost")

@@ -3,7 +3,7 @@
     picluster reboot --rolling     reboot all nodes, one after the other
     picluster reboot pi2           reboot only pi2
 
-With --rolling, nodes that do not vote go first, and holders of addresses last. Each node and its services must be back
+With --rolling, nodes that do not vote go first, and address holders last. Each node and its services must be back
 before the next node reboots; if not, the remaining nodes are skipped. See docs/guides/up.md.
 
 Exit code 0: all nodes are back; 1: only some; 2: none.

@@ -5,7 +5,7 @@
     picluster edit home-assistant scripts.yaml --from FILE       replace or create the file from a local one
 
 It also works while the service is stopped or has failed. The file keeps its owner and mode, and is not replaced if the
-service has changed it meanwhile. See docs/guides/volumes.md.
+service has since changed it. See docs/guides/volumes.md.
 
 Exit code 0: done; 1: saved, but the service is not running; 2: nothing was saved.
 """

@@ -63,10 +63,10 @@ class KeptOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption):
         "--restore",
         metavar="ID",
         exclusive="action",
-        help="put the kept data with this ID back into its volume; the current data is set aside",
+        help="put the set-aside data with this ID back into its volume; the current data is set aside",
     )
     delete: str | None = option(
-        "--delete", metavar="ID", exclusive="action", help="permanently delete the kept data with this ID"
+        "--delete", metavar="ID", exclusive="action", help="permanently delete the set-aside data with this ID"
     )
     into: str | None = option(
         "--into",

@@ -43,7 +43,7 @@ class ListOptions(InventoryOption, JsonOption):
     node: str | None = option(
         "--node",
         completes=Completion.NODES,
-        help="the node whose copy to act on (default: the node you are on; when listing from elsewhere, all nodes)",
+        help="act on this node's copy (default: the node you are on; when listing from elsewhere, all nodes)",
     )
 
 

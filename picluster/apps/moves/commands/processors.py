@@ -61,7 +61,7 @@ def warn_of_indexes(
 
 def _describe_incompatible_database(app_name: str, part: str, old_architecture: str, new_architecture: str) -> str:
     """Return the message that a database's files do not open on the new processor, with the advice to use a dump."""
-    fix = f'Set without = ["{part}"] in [apps.{app_name}], and use a dump: picluster docs moving-in'
+    fix = f'Set without = ["{part}"] in [apps.{app_name}], and use a dump. See picluster docs moving-in'
     return f"{part}'s files were created on {old_architecture} and cannot be opened on {new_architecture}. {fix}"
 
 
