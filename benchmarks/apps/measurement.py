@@ -49,7 +49,8 @@ def settle(stage: FreshStage) -> None:
     services = stage.settled(most_s=PATIENCE_S).services
     for service in stage.settled(*(service.name for service in services), most_s=PATIENCE_S).services:
         if HOLDER not in service.runs_on:
-            raise LabError(f"{service.name} does not run on {HOLDER} any more. Run this on a quiet machine")
+            events = stage.picluster("events", "--since", "1h", code=None).screen
+            raise LabError(f"{events}\n{service.name} does not run on {HOLDER}. The events above show why")
 
 
 def measure_rest(stage: FreshStage, periods: int) -> Wear:
