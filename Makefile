@@ -30,14 +30,14 @@
 ##   make bench-planned-work * DNS queries lost in restart, up, upgrade, reboot and system-update
 ##   make bench-app-edit     * an up that changes one variable of an app, beside Docker Compose
 ##   make bench-failover     * downtime of four real apps after a power cut, beside docker start
-##   make bench-apps         * many apps: takeover, processor and card, beside Docker Compose
+##   make bench-apps         * many apps: failover, CPU and card wear, beside Docker Compose
 ##   make bench-idle         * what each daemon starts, asks and writes while nothing happens
 ##   make bench-provisioning * fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run
 ##   make bench-cards          ten cards from one image: time and disk beside ten plain decompressing copies
 ##   make bench-jobs         * one big job on 2 to 8 virtual Pis, beside GNU parallel by hand
 ##   make bench-backups      * a backup of 1 GB in 5,000 files with one changed, beside restic by hand
-##   make bench-wear         * bytes that a copied volume writes to the cards, beside plain ext4
-##   make bench-sites        * the front door: requests a second beside HAProxy by hand, requests lost; needs wrk
+##   make bench-wear         * bytes that a replicated volume writes to the cards, beside plain ext4
+##   make bench-sites        * the reverse proxy: requests per second beside HAProxy by hand, requests lost; needs wrk
 ##   make fleet                what one more node costs all others, in fleets of up to 100 in virtual time
 ##
 ## ARGS are passed on, as in: make demo ARGS="--nodes 5 --mode loopback"

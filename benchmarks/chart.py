@@ -1,4 +1,4 @@
-"""The results as a picture (SVG): how long each system leaves the address dark, and how long it lets two nodes answer.
+"""The results as a picture (SVG): each system's outage after a power cut, and how long it allows split brain.
 
 Outages reach from hundredths of a second to many seconds, so their scale is logarithmic.
 """
@@ -14,13 +14,13 @@ from benchmarks.results import Results
 from benchmarks.systems import SYSTEMS, System
 from picluster.monitoring.history.svg_frame import svg_text
 
-TITLE = "Power cut of the holder: how long the address is dark; and how long two nodes answer at once"
+TITLE = "Outage after a power cut of the holder, and duration of split brain"
 HEAD = 64
 ROW = 30
 FOOT = 52
-LABELS, DARK, DOUBLE = 16, 210, 590
+LABELS, OUTAGE, DOUBLE = 16, 210, 590
 """Where the three columns begin."""
-DARK_WIDTH, DOUBLE_WIDTH = 240, 150
+OUTAGE_WIDTH, DOUBLE_WIDTH = 240, 150
 """How long the longest bars are; their figures stand behind them."""
 SHORTEST_MS = 10.0
 
@@ -33,20 +33,20 @@ class Row:
     median_ms: float
     worst_ms: float
     double_ms: float | None
-    """In a partition and while the holder is frozen; None where that was not played."""
+    """In a partition and while the holder is frozen; None where that was not run."""
 
 
 def chart(results: Results) -> str:
     """The whole file. Only systems whose power was cut are in it."""
     rows = [row for row in (_row(results, subject) for subject in SYSTEMS) if row]
     height = HEAD + ROW * len(rows) + FOOT
-    scale = LogarithmicScale(SHORTEST_MS, max((row.worst_ms for row in rows), default=0.0), DARK_WIDTH)
+    scale = LogarithmicScale(SHORTEST_MS, max((row.worst_ms for row in rows), default=0.0), OUTAGE_WIDTH)
     lines = [
-        svg_text(DARK, 26, "dark after a power cut", "title"),
-        svg_text(DARK, 44, "bar: median, mark: worst; logarithmic", "faint"),
-        svg_text(DOUBLE, 26, "two nodes answer at once", "title"),
-        svg_text(DOUBLE, 44, "in a partition and a freeze", "faint"),
-        *scale.drawn(DARK, HEAD, height - FOOT),
+        svg_text(OUTAGE, 26, "outage after a power cut", "title"),
+        svg_text(OUTAGE, 44, "bar: median, mark: worst; logarithmic", "faint"),
+        svg_text(DOUBLE, 26, "split brain", "title"),
+        svg_text(DOUBLE, 44, "during a partition and a freeze", "faint"),
+        *scale.drawn(OUTAGE, HEAD, height - FOOT),
         *(line for number, row in enumerate(rows) for line in _drawn(row, rows, scale, HEAD + ROW * number)),
         svg_text(LABELS, height - 14, f"{results.machine}, {results.taken}", "faint"),
     ]
@@ -70,12 +70,12 @@ def _drawn(row: Row, rows: Sequence[Row], scale: LogarithmicScale, top: int) -> 
     yield svg_text(LABELS, baseline, row.system.title)
     median = scale.length(row.median_ms)
     worst = scale.length(row.worst_ms)
-    yield bar(DARK, top, median, kind)
-    yield f'<line class="worst" x1="{DARK + median:.1f}" y1="{middle}" x2="{DARK + worst:.1f}" y2="{middle}"/>'
-    yield f'<line class="worst" x1="{DARK + worst:.1f}" y1="{top + 4}" x2="{DARK + worst:.1f}" y2="{top + 16}"/>'
-    yield svg_text(DARK + worst + 8, baseline, f"{in_seconds(row.median_ms)} / {in_seconds(row.worst_ms)}")
+    yield bar(OUTAGE, top, median, kind)
+    yield f'<line class="worst" x1="{OUTAGE + median:.1f}" y1="{middle}" x2="{OUTAGE + worst:.1f}" y2="{middle}"/>'
+    yield f'<line class="worst" x1="{OUTAGE + worst:.1f}" y1="{top + 4}" x2="{OUTAGE + worst:.1f}" y2="{top + 16}"/>'
+    yield svg_text(OUTAGE + worst + 8, baseline, f"{in_seconds(row.median_ms)} / {in_seconds(row.worst_ms)}")
     if row.double_ms is None:
-        yield svg_text(DOUBLE, baseline, "not played", "faint")
+        yield svg_text(DOUBLE, baseline, "not run", "faint")
         return
     length = DOUBLE_WIDTH * row.double_ms / most if most else 0.0
     yield bar(DOUBLE, top, length, kind)

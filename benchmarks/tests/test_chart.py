@@ -37,7 +37,7 @@ def test_equal_results_give_an_equal_picture() -> None:
 
 def test_every_figure_is_written_behind_its_bar() -> None:
     told = words(drawn(FIGURES))
-    for expected in ("100 ms / 130 ms", "250 ms / 250 ms", "2.5 s / 2.5 s", "never", "14.6 s", "not played"):
+    for expected in ("100 ms / 130 ms", "250 ms / 250 ms", "2.5 s / 2.5 s", "never", "14.6 s", "not run"):
         assert expected in told
 
 
