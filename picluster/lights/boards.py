@@ -87,9 +87,9 @@ NO_BOARD = "none"
 BOARDS: Mapping[str, Board] = {
     ONBOARD: Board("The Pi's own LEDs, ACT and PWR"),
     NO_BOARD: Board("No LEDs: the Pi's own LEDs keep their usual function"),
-    "leds": Board("Single LEDs, each with its resistor", pins=Pins.COLOURS),
+    "leds": Board("Discrete LEDs, one resistor each", pins=Pins.COLOURS),
     "rgb": Board("An RGB LED, with three resistors", pins=Pins.RGB),
-    "bar": Board("LEDs of one colour in a row, each with its resistor", pins=Pins.ROW),
+    "bar": Board("LEDs of one colour in a row, one resistor each", pins=Pins.ROW),
     "apa102": Board("A strip of APA102 pixels (DotStar)", pins=Pins.STRIP),
     "traffic-light": Board("Low Voltage Labs PI-TRAFFIC", ({Colour.RED: 9, Colour.AMBER: 10, Colour.GREEN: 11},)),
     "traffic-hat": Board("Pi Supply Traffic HAT", ({Colour.RED: 24, Colour.AMBER: 23, Colour.GREEN: 22},), button=25),

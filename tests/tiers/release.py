@@ -1,7 +1,7 @@
 """Runs every test on a clone of the last commit, so that work can go on beside it. It takes hours, and needs root.
 
-After an interruption or a fix it continues with what has not passed. Commit .ci/progress to continue in another clone. At the
-end it records the commit in .ci/proven, and the durations in .ci/durations.
+After an interruption or a fix it continues with what has not passed. Commit .ci/progress to continue in another clone. At
+the end it records the commit in .ci/proven, and the durations in .ci/durations.
 """
 
 import argparse

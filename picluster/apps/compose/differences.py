@@ -22,12 +22,12 @@ class Difference(Enum):
         "Make sure that it is safe to run twice",
     )
     EARLY_CHECKS = (
-        "a health check runs every second until it first passes, so that a takeover does not wait for its interval",
+        "a health check runs every second until it first passes, so that a takeover need not wait a full interval",
         "Check a database over TCP, or the check can pass while it is still initialising",
     )
     NEW_FOLDERS = (
-        "an empty folder is initialised with the image's files and owner, like a named volume",
-        "To prevent this, put a file in it",
+        "an empty bind mount is initialised with the image's files and owner, like a named volume",
+        "To prevent this, put a file in the folder",
     )
     FREE_SPACE = (
         "a container sees the free space of its volume: the card's free space minus 1 GB, or what is left of "
@@ -38,10 +38,10 @@ class Difference(Enum):
         "a config file mounted as a single file is read-only unless the container also has a data mount",
         "To make it writable, mount its folder",
     )
-    WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "No action is needed")
+    WRITABLE_TMP = ("read_only leaves /tmp, /var/tmp and /run writable (tmpfs)", "No action is needed")
     TMPFS_OWNER = ("a tmpfs with uid or gid belongs to the container's user", "Specify that user, or use mode=1777")
     NO_MKNOD = (
-        "root in a container cannot create device files, since device access cannot be limited",
+        "root in a container cannot create device files, which would give it access to any device",
         "List them under devices instead",
     )
     OWN_PROCESSES = ("each container sees only its own processes", "Check whether the service works without it")

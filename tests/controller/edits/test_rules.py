@@ -165,7 +165,7 @@ REFUSED = {
         "a mirror": (Edit(MIRROR, keep="10 s").given(everywhere={"files": {}}), "picluster recover"),
         "a folder whose disk is not mounted": (
             Edit(PLAIN, path="/srv/new").given(pi1={"needs": {"/srv/data": FolderNeed("id", "/srv")}}),
-            "/srv/data on pi1 does not have the data",
+            "/srv/data on pi1 does not contain data's data",
         ),
     },
     RefusalCode.TWO_VERSIONS: {

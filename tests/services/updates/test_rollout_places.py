@@ -101,7 +101,7 @@ def test_the_steps_of_an_update(snapshots, options, steps):
 @cases(
     "snapshot, on_holder, failure, is_tried",
     {
-        "the holder is left out": (cluster(once()), "old", "tried the change. Run this again and include pi1", False),
+        "the holder is left out": (cluster(once()), "old", "tested the change. Run this again and include pi1", False),
         "also while it is stopped": (cluster(once(STOPPED, stopped=True)), "old", "Run this again and include pi1", False),
         "the holder has tried it before": (cluster(once()), "new", "", True),
         "it runs nowhere": (cluster(once(STOPPED), holder=None), "old", "", False),
