@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from tests.machines.support.fresh import fresh, new, put_cards_in
-from tests.machines.support.own_kernel import Board, complete, kernel
+from tests.machines.support.own_kernel import Board, complete, kernel, reporting_journals
 
 FOLDER = "10.77.0.74"
 FILE = "/srv/files/shared/lines"
@@ -63,13 +63,14 @@ def test_who_writes_to_the_shared_folder_only_waits(stage):
         board.plug()
     for board in (first, second, client):
         board.wait()
-    stage.until(lambda: client.run("stat", "/srv/files/shared", code=None), "the folder is there", 180.0)
-    client.run("systemd-run", "--unit=writer", "/usr/local/bin/writer")
 
     def written():
         return [float(line) for line in client.run("cat", "/run/written", code=None).split()]
 
-    stage.until(lambda: len(written()) > 20, "it is written", 60.0)
+    with reporting_journals(first, second, client):
+        stage.until(lambda: client.run("stat", "/srv/files/shared", code=None), "the folder is there", 180.0)
+        client.run("systemd-run", "--unit=writer", "/usr/local/bin/writer")
+        stage.until(lambda: len(written()) > 20, "it is written", 60.0)
     serving, other = (first, second) if f" {FOLDER}/" in first.run("ip", "address") else (second, first)
     for _ in range(CUTS):
         complete(stage, "file-server")
