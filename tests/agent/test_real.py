@@ -45,7 +45,7 @@ def test_power_cuts_and_clean_stops() -> None:
         with first.network.enter():
             second = run("agent", "--config", str(first.home / "agent.toml"))
         assert (second.returncode, second.stdout) == (2, "")
-        assert "another agent uses" in second.stderr
+        assert "another agent is using" in second.stderr
         assert WEB in first.configured()
 
         # SIGKILL leaves everything lying about: address, gate, socket. Only the kernel knows when the lease ends.
