@@ -67,8 +67,9 @@ def test_power_cuts_and_clean_stops() -> None:
         assert "released address=web" in second_holder.log
         assert WEB not in second_holder.configured()
         assert second_holder.tables() == []
-        # What a voter must remember until the next boot; a real /run is emptied by that.
-        assert second_holder.left_behind() in (["longest-term"], ["longest-term", "terms"]), "terms: if renewals came late"
+        # A voter must remember its longest term until the next boot, and more if renewals were late. No unit runs here that
+        # would remove the request for the firewall.
+        assert set(second_holder.left_behind()) - {"terms", "mend-firewall"} == {"longest-term"}
         third = bench.pis[bench.holder(besides=second_holder.name)]
         until(lambda: f"from {second_holder.name} (stopped)" in third.log, "the journal tells of it")
         assert third.node(second_holder.name)["state"] == "left"
