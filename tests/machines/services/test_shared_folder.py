@@ -1,5 +1,6 @@
 """Who writes to the shared folder by NFS only waits while a Pi dies. Its data is mirrored; the client is that of Linux."""
 
+import re
 import time
 from itertools import pairwise
 
@@ -43,6 +44,20 @@ def rest(stage, seconds):
     stage.until(lambda: time.monotonic() >= end, "the time has passed", 2 * seconds)
 
 
+def check_idle_client_keeps_its_lease(stage, client):
+    """Only the kernel renews the lease here, as on a Pi that is too busy to start the periodic `stat` in time."""
+
+    def count_sessions():
+        return re.search(r"CREATE_SESSION: (\d+)", client.run("cat", "/proc/self/mountstats"))[1]
+
+    client.run("systemctl", "kill", "--signal=STOP", "shared-folder")
+    before = count_sessions()
+    rest(stage, 25.0)
+    client.run("stat", "-f", "/srv/files/shared")
+    assert count_sessions() == before, "the client's lease has expired"
+    client.run("systemctl", "kill", "--signal=CONT", "shared-folder")
+
+
 @pytest.mark.timed
 @pytest.mark.alone
 @fresh(4, powered=False, most_s=420.0 + 120.0 * CUTS)
@@ -69,6 +84,7 @@ def test_who_writes_to_the_shared_folder_only_waits(stage):
 
     with reporting_journals(first, second, client):
         stage.until(lambda: client.run("stat", "/srv/files/shared", code=None), "the folder is there", 180.0)
+        check_idle_client_keeps_its_lease(stage, client)
         client.run("systemd-run", "--unit=writer", "/usr/local/bin/writer")
         stage.until(lambda: len(written()) > 20, "it is written", 60.0)
     serving, other = (first, second) if f" {FOLDER}/" in first.run("ip", "address") else (second, first)
