@@ -195,3 +195,16 @@ def test_an_image_without_a_replacement_stays_and_so_does_one_that_shares_its_da
         assert read_damage(pi.node)["paths"] == verify(pi) == [f"{LINKS}/{name}" for name in left]
         mend(pi)
         assert (verify(pi), can_start(pi)) == ([], True)
+
+
+def test_only_the_containers_of_a_damaged_image_are_stopped():
+    with boot_pi() as pi:
+        pi.up("other")
+        link, stopped = pi.node.state_path("images/old"), pi.place / "stopped"
+        link.with_name("old.earlier").symlink_to(link.readlink())
+        (pi.place / "systemctl").write_text(f'#!/bin/sh\necho "$@" >>{stopped}\n')
+        (pi.place / "systemctl").chmod(0o755)
+        next(pi.node.locate(STORE).glob("overlay/*/diff/old")).write_text("")
+        assert f"{LINKS}/old" in verify(pi)
+        mend(pi)
+        assert re.findall(r"stop (container-.*)", stopped.read_text()) == ["container-old.service"]

@@ -123,6 +123,11 @@ def test_no_token_gets_from_legos_output_into_the_log_or_the_note():
     assert summarize_lego_error(cleaned) == "duckdns: no route to 10.0.0.1:53 for *** and ***"
 
 
+def test_a_secret_that_contains_another_is_hidden_completely():
+    variables = {"API_USER": "account-name", "API_TOKEN": "account-name-and-key"}
+    assert redact_credentials("account-name-and-key was refused", variables) == "*** was refused"
+
+
 def test_slow_providers_get_more_time_unless_the_user_has_set_it():
     assert add_propagation_timeout("ionos", {"IONOS_API_KEY": "a"}) == {
         "IONOS_API_KEY": "a",
