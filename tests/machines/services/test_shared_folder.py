@@ -73,6 +73,7 @@ def test_who_writes_to_the_shared_folder_only_waits(stage):
     writer = stage.pi("pi4").host_path_of("/usr/local/bin/writer")
     writer.write_text(WRITER)
     writer.chmod(0o755)
+    stage.pi("pi4").run("sync", "/usr/local/bin/writer", "/usr/local/bin")  # a board begins with a power cut
     first, second, client = (Board(stage, name) for name in ("pi1", "pi2", "pi4"))
     for board in (first, second, client):
         board.plug()
