@@ -418,9 +418,10 @@ class ServiceLifecycle:
             view = views.get(task.name, GONE)
             pause = self.pauses[task.name]
             held_address = self._map_services_to_addresses().get(task.name)
-            pause.was_frozen = pause.was_frozen or view.frozen
-            if pause.cause is None and pause.was_frozen and not view.frozen:
-                # The replicator has killed and thawed it, for the node that wants its volume.
+            is_paused = view.frozen and view.has_processes
+            pause.was_frozen = pause.was_frozen or is_paused
+            if pause.cause is None and pause.was_frozen and not is_paused:
+                # The replicator has killed it, for the node that wants its volume. It may not have thawed it yet.
                 pause.cause = KillCause.SUCCESSOR
                 if not view.has_processes:
                     yield Kill(task, pause.cause)  # This only reports the cause.

@@ -100,6 +100,15 @@ def test_every_other_end_is_a_kill_with_its_cause(board, end, cause):
     assert f"killed by picluster because {cause.value}" in notes
 
 
+def test_a_kill_by_the_replicator_has_its_cause_even_before_the_thaw(board):
+    board.wait(10)
+    board.hears()
+    board.systemd.states[APP.unit] = "inactive"
+    board.hears()
+    assert board.done == ["freeze", "kill", "thaw"]
+    assert KillCause.SUCCESSOR.value in board.report()[1]
+
+
 def test_it_is_killed_at_once_where_the_kernel_cannot_freeze(board):
     board.has_freezer = False
     board.wait(1.3)
