@@ -46,7 +46,7 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
     shared = output.partition("For notes, photos, wiki:")[2]
     for phrase in (
         "support this limit",
-        "are writable",
+        "writable (tmpfs)",
         "Not needed here",
         "must fit on its Pis",
         "To leave one",
@@ -60,7 +60,7 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
 def test_a_note_is_attributed_only_to_the_apps_that_have_it(add_stacks):
     output = add_stacks(notes="read_only: true", photos="cpu_count: 2", wiki="read_only: true")
     assert "support this limit" in output.partition("[apps.photos]")[2].partition("[apps.wiki]")[0]
-    assert output.count("are writable") == output.partition("For notes, wiki:")[2].count("are writable") == 1
+    assert output.count("writable (tmpfs)") == output.partition("For notes, wiki:")[2].count("writable (tmpfs)") == 1
 
 
 def test_the_cost_of_a_failover_appears_once_and_each_app_keeps_its_verdict(add_stacks):
