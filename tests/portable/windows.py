@@ -27,7 +27,8 @@ PINS = ("cryptography==42.0.4", "bcrypt==4.1.2")
 """Newer ones call functions that Wine 8 lacks."""
 FOR_WINDOWS = ("tzdata",)
 """tzlocal needs it on Windows, but pip reads the conditions of libraries for the system on which it runs."""
-QUIET = {"WINEDEBUG": "-all", "WINEDLLOVERRIDES": "mscoree,mshtml,winemenubuilder.exe="}
+QUIET = {"WINEDEBUG": "-all,err+module", "WINEDLLOVERRIDES": "mscoree,mshtml,winemenubuilder.exe="}
+"""The loader's errors stay on. Otherwise, a DLL that fails to start leaves only exit code 66, the low byte of 0xC0000142."""
 
 
 def requirements():
