@@ -1,6 +1,7 @@
 """Successors try the start of apps in advance. An overlay stands in for a NAS, and a file for a processor's features."""
 
 import json
+import re
 import time
 import urllib.request
 from contextlib import suppress
@@ -92,17 +93,20 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
     first.run("sh", "-ec", f"{NAS_IS_ON}; mount /mnt/nas; touch /usr/lib/processor/atomics")
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         said = " ".join(owner.asks("up --yes", 1).split())
-        assert "✓ cinema pi1 pi2, tried" in said
+        assert re.search("✓ cinema (pi1 pi2|pi2 pi1), tried", said)
         assert "! photos: no failover: pi2: the share /mnt/nas/photos is not mounted" in said
         assert 'pi2 could not start it in a rehearsal: unifi-db crashes with "Illegal instruction"' in said
         assert "The CPU of pi2 cannot run that image" in said
-        assert "! tunnel: pi2 takes over: not tried because an offline copy also fails on pi1" in said
+        untried = "! tunnel: {} takes over: not tried because an offline copy also fails on {}"
+        assert untried.format("pi2", "pi1") in said or untried.format("pi1", "pi2") in said
         assert "AT RISK" in owner.asks("status")
         assert "| cannot reach /hooks/t0ken" in owner.asks("services rehearse tunnel", 1)
         page = status_page(stage)
         assert "tunnel-server exited with code 1" in page
         assert "t0ken" not in page + owner.asks("services --json")
 
+        if "✓ cinema pi2" in said:  # either node may win the first election
+            owner.asks("move cinema --to pi1", 0)
         second.run("sh", "-c", "fallocate -l $(($(df --output=avail -B1 / | tail -n 1) - 300000000)) /var/log/old")
         said = owner.asks("services rehearse cinema", 1)
         assert ("| not enough free space for …" in said, "Free up space on pi2" in said) == (True, True)
