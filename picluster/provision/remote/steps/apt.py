@@ -22,7 +22,7 @@ from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Entry, ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.dpkg import DpkgRecords, describe_dpkg_lock_holder
+from picluster.provision.remote.steps.dpkg import DpkgRecords, describe_dpkg_lock_holder, list_packages_to_reinstall
 from picluster.provision.remote.steps.system import write_stamp
 
 LOCK_TIMEOUT_S = 600.0
@@ -145,7 +145,11 @@ def wait_for_lock(context: StepContext) -> None:
 
 
 def repair_dpkg(context: StepContext) -> None:
-    """Complete an interrupted run of dpkg, if there was one, and use `apt-get --fix-broken` if that is not enough."""
+    """Complete an interrupted run of dpkg, if there was one.
+
+    dpkg alone can succeed and leave dependencies unmet, such as a new library beside the old version of its program. Neither
+    it nor `apt-get --fix-broken` unpacks a package again whose unpacking was interrupted.
+    """
     if not DpkgRecords(context.node).is_broken:
         return
     try:
@@ -154,8 +158,14 @@ def repair_dpkg(context: StepContext) -> None:
         )
     except CommandFailed as failure:
         context.emit(f"{failure}; trying apt-get")
-    if DpkgRecords(context.node).is_broken:
-        _run_apt_get(context, "--fix-broken", "install")
+    _update_lists_if_needed(context)
+    if names := list_packages_to_reinstall(context.node):
+        # When apt-get is given names, it fixes no other package's dependencies, so those packages are named too.
+        plan = context.node.commands.run(*APT_GET, "--simulate", "--fix-broken", "install")
+        names += [line.split()[1] for line in plan if line.startswith("Inst ")]
+        _run_apt_get(context, "--reinstall", "install", *names)
+    may_remove = DpkgRecords(context.node).is_broken  # the interrupted run may have been a removal
+    _run_apt_get(context, "--fix-broken", *([] if may_remove else ["--no-remove"]), "install")
 
 
 def discard_damaged_lists(context: StepContext) -> bool:
@@ -199,9 +209,7 @@ def _record_unknown_packages(context: StepContext, unknown: Collection[str], tri
 def _install_with_fresh_lists(context: StepContext, names: Sequence[str]) -> None:
     """Install packages with apt-get. The package lists are updated first if they are damaged or old, or for a second
     attempt if apt's error suggests it."""
-    updates_first = discard_damaged_lists(context) or _are_lists_old(context)
-    if updates_first:
-        _update_package_lists(context)
+    updates_first = _update_lists_if_needed(context)
     try:
         _run_apt_get(context, "install", *names)
     except CommandFailed as failure:
@@ -209,6 +217,14 @@ def _install_with_fresh_lists(context: StepContext, names: Sequence[str]) -> Non
             raise
         _update_package_lists(context)
         _run_apt_get(context, "install", *names)
+
+
+def _update_lists_if_needed(context: StepContext) -> bool:
+    """Update the package lists if they are damaged or old, and return whether they were."""
+    is_needed = discard_damaged_lists(context) or _are_lists_old(context)
+    if is_needed:
+        _update_package_lists(context)
+    return is_needed
 
 
 def _update_package_lists(context: StepContext) -> None:

@@ -61,6 +61,12 @@ class DpkgRecords:
             return False
 
 
+def list_packages_to_reinstall(node: Node) -> list[str]:
+    """Return the packages whose unpacking was interrupted, as `name:architecture`. dpkg refuses to configure them."""
+    flags = node.commands.ask("dpkg-query", "--show", "--showformat=${db:Status-Eflag} ${Package}:${Architecture}\n")
+    return [line.split()[1] for line in (flags or "").splitlines() if line.startswith("reinstreq ")]
+
+
 def describe_dpkg_lock_holder(node: Node) -> str:
     """Return the program that holds a lock of dpkg or apt, such as `unattended-upgr (process 812)`, or an empty string if
     none does."""

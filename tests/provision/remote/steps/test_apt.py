@@ -113,7 +113,7 @@ def test_a_dpkg_that_was_cut_off_is_mended_first(node: Pretended) -> None:
     node.put("/var/lib/dpkg/updates/0001", "")
     assert DpkgRecords(node.node()).is_broken
     assert node.do(InstallPackages(["zsh"]), InstallPackages(["zsh"])) == [True, False]
-    assert node.log == ["dpkg --force-confold --configure -a", "apt-get update", "apt-get install zsh"]
+    assert node.log == ["dpkg --force-confold --configure -a", "apt-get update", "apt-get install", "apt-get install zsh"]
 
 
 def test_a_half_configured_package_counts_as_broken(node: Pretended) -> None:
