@@ -162,6 +162,20 @@ def test_a_story_that_the_search_has_found(kinds, steps):
     assert fault_of(kinds, [*steps, END]) is None
 
 
+@cases(
+    "steps",
+    {
+        "it is still off": [("new_card", 1), ("new_card", 2), ("up",), ("switch", 0)],
+        "it is on again": [("new_card", 1), ("new_card", 2), ("switch", 0), ("up",)],
+        "one run for each card": [("new_card", 1), ("new_card", 2), ("switch", 0), ("up_on", 1), ("up_on", 2)],
+        "one card after the other": [("switch", 2), ("new_card", 1), ("switch", 0), ("up",), ("new_card", 2), ("up",)],
+    },
+)
+def test_a_pi_that_was_off_does_not_pass_over_a_backup_when_the_others_get_new_cards(steps):
+    owner = play(COPIED, [("switch", 0), ("back_up",), *steps, END], print)
+    assert any(pi.running for pi in owner.home.pis.values())
+
+
 @pytest.mark.parametrize("first", [0, 12])
 def test_random_stories_have_no_fault(first):
     assert [

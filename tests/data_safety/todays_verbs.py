@@ -172,7 +172,7 @@ class Actions:
 
     def _up(self, names, only, lost):
         inventory, content = self._merged()
-        more = {"lost": frozenset(lost), "expects_data": True}
+        more = {"lost": frozenset(lost), "expects_data": True, "is_recovery": True}
         is_done = self.verbs.up(inventory, content.decode(), names, only=only, updates=False, shows=False, **more)
         if not is_done or any(self.home.pis[name].is_full and not self.home.pis[name].inventory for name in names):
             raise ProvisionError("Then run picluster recover again")

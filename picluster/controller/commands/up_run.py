@@ -158,6 +158,7 @@ class UpSettings:
     """The nodes that the owner has given up."""
     expects_data: bool = False
     """Whether new cards are known to replace earlier ones."""
+    is_recovery: bool = False
     if_outdated: IfOutdated = IfOutdated.STOP
 
 
@@ -459,7 +460,14 @@ class UpRun:
             self._settings.if_outdated,
         )
         edits = EditGuard(
-            inventory, content.decode(), pool, identify_controller(), self._settings.lost, self._expects_data, folder
+            inventory,
+            content.decode(),
+            pool,
+            identify_controller(),
+            self._settings.lost,
+            self._expects_data,
+            folder,
+            self._settings.is_recovery,
         )
         return ClusterProvisioner(
             inventory,

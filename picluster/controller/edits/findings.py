@@ -30,6 +30,7 @@ class RefusalCode(enum.StrEnum):
     FILE_MISSING = "file-missing"
     OPENS_PORTS = "opens-ports"
     OUTDATED_COPY = "outdated-copy"
+    MAJORITY_LOST = "majority-lost"
 
 
 @frozen_dataclass

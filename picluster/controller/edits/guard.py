@@ -91,6 +91,7 @@ class EditGuard:
     expects_data: bool = False
     """Whether new cards are known to replace earlier ones."""
     folder: InventoryFolder | None = None
+    is_recovery: bool = False
     pause: Callable[[float], None] = time.sleep
     cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
     verdict: EditVerdict = field(default_factory=EditVerdict)
@@ -130,13 +131,23 @@ class EditGuard:
         changeable = frozenset(node for node in planned if node in holdings_by_node and {*(only or PARTS)} >= PARTS)
         unable = {(node.node, service): why for node in nodes for service, why in node.unable}
         copy = self.folder.read() if self.folder else None
-        self._now = EditSituation(self.inventory, holdings_by_node, changeable, unable, self.text, self.lost, copy)
+        self._now = EditSituation(
+            self.inventory,
+            holdings_by_node,
+            changeable,
+            unable,
+            self.text,
+            self.lost,
+            copy,
+            self.expects_data,
+            self.is_recovery,
+        )
         self._planned = planned
         self._applied = {node: holdings.applied for node, holdings in holdings_by_node.items()}
         self.verdict = judge_edit(self._now)
         if not self.verdict.refusals:
             self.notes = NodeNotes(
-                self._now, planned, self.expects_data, lambda names: self._fetch_holdings(names)[0], self._run_step, self.who
+                self._now, planned, lambda names: self._fetch_holdings(names)[0], self._run_step, self.who
             )
             return Plan(nodes, (*self.verdict.notices, *dict.fromkeys(self.notes.describe_missing_data())))
         return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), self.verdict.refusals)

@@ -177,6 +177,10 @@ class EditSituation:
     lost: frozenset[str] = frozenset()
     """The nodes that the owner has given up."""
     copy: LocalCopy | None = None
+    expects_data: bool = False
+    """Whether new cards are known to replace earlier ones."""
+    is_recovery: bool = False
+    """Whether `recover` has already chosen each service's data."""
 
     def find_app_marks(self) -> dict[str, AppMark]:
         """Return the latest mark of each app on the nodes' cards, which says whether the Pis or Docker have the app."""

@@ -36,7 +36,6 @@ class NodeNotes:
     """The situation before the run."""
     planned: tuple[str, ...]
     """The nodes that the run changes."""
-    expects_data: bool
     look: Callable[[Collection[str]], HoldingsByNode]
     """Asks the named nodes for their holdings."""
     step: Callable[[Collection[str], Callable[[str], EditStep]], None]
@@ -206,7 +205,7 @@ class NodeNotes:
 
     def _make_folder_needs(self, holdings_by_node: HoldingsByNode) -> FolderNeeds:
         """Return the `FolderNeeds` of the requested inventory, given these holdings."""
-        return FolderNeeds(self.now.asked, holdings_by_node, self.expects_data)
+        return FolderNeeds(self.now.asked, holdings_by_node, self.now.expects_data)
 
 
 def find_unmarked_folders(inventory: Inventory, holdings_by_node: HoldingsByNode) -> dict[str, list[str]]:

@@ -24,6 +24,7 @@ from picluster.controller.edits.holdings import (
     runners,
     storage_kind_of,
 )
+from picluster.controller.edits.lost_majority import refuse_lost_majority
 from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origins
 from picluster.controller.edits.neighbours import describe_moved_neighbours
@@ -65,6 +66,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
     journals = [holdings.journal for holdings in situation.seen.values() if holdings.journal]
     half_done = next((journal for journal in journals if _is_half_switched(situation, journal)), None)
     findings = [
+        *refuse_lost_majority(situation),
         *refuse_missing_files(situation.asked, situation.seen.values()),
         *judge_origins(situation),
         *judge_old_addresses(situation),

@@ -10,6 +10,7 @@ from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCop
 from picluster.controller.edits.verdict import find_service_needing_up, is_edited, list_paths_to_measure
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.inventory.apps import AppSource, OptionalFiles, format_compose_comment, format_files_comment
+from picluster.volumes.rules.admission import Stamp
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
 from tests.controller.edits.situations import COPIED, LIVE, MB, MIRROR, NO_APP, ON_DISK, PLAIN, UNIT, Edit, free, volume_of
@@ -54,6 +55,22 @@ class EditInClone(Edit):
         text = format_compose_comment("app", "compose.yml") + format_files_comment("app", [".env"])
         seen = {name: replace(holdings, text=text) for name, holdings in now.seen.items()}
         return replace(now, asked=replace(now.asked, settings=(*now.asked.settings, app)), seen=seen)
+
+
+class NewCards(Edit):
+    """The cluster has had data, and these Pis have new cards."""
+
+    def __init__(self, *names, more='[backup]\nto = "rest:https://nas.home/home"', voters=NAMES, is_recovery=False, **keys):
+        super().__init__(App(more=f"{more}\n[quorum]\nvoters = {list(voters)}", **keys), more=more)
+        self._names, self._is_recovery = names, is_recovery
+
+    def situation(self):
+        now = super().situation()
+        copies = {name: {"data": Stamp(position="3-1")} if name in self.before.nodes else {} for name in NAMES}
+        seen = {
+            name: Holdings() if name in self._names else replace(one, copies=copies[name]) for name, one in now.seen.items()
+        }
+        return replace(now, seen=seen, expects_data=True, is_recovery=self._is_recovery)
 
 
 class EditInOldCopy(Edit):
@@ -190,6 +207,10 @@ REFUSED = {
     },
     RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing on this machine. Copy it")},
     RefusalCode.OUTDATED_COPY: {"an app is missing": (EditInOldCopy(COPIED), "would remove [services.new]. Bring")},
+    RefusalCode.MAJORITY_LOST: {
+        "the survivor is on": (NewCards("pi2", "pi3"), "newer than its replica on pi1. To set up the new cards, run"),
+        "the survivor is off": (NewCards("pi2", "pi3").given(off=["pi1"]), "most voters (pi2 and pi3) have no record"),
+    },
     RefusalCode.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Change [volumes.data] back to what it was"),
         "cut off between two nodes": (interrupted("switched", "held", "held"), "Change [volumes.data] back to what it was"),
@@ -205,6 +226,23 @@ def test_an_edit_is_refused(code, edit, told):
     if code is RefusalCode.DATA_ELSEWHERE:
         assert ("discard that data" in verdict.refusals[0].way) is ("discard that data" in told), "only as the last way"
     assert (verdict.stops, verdict.carries, verdict.removed) == ((), (), ())
+
+
+@cases(
+    "edit",
+    {
+        "one new card": NewCards("pi2"),
+        "one new card, and a Pi is off": NewCards("pi2").given(off=["pi1"]),
+        "no replica is left": NewCards("pi1", "pi2"),
+        "all cards are new": NewCards(*NAMES),
+        "no backups": NewCards("pi2", "pi3", more=""),
+        "no other Pi could have written": NewCards("pi2", "pi3", nodes=("pi1",)),
+        "the new Pis get their first votes": NewCards("pi2", "pi3", voters=["pi1"]),
+        "in a recovery": NewCards("pi2", "pi3", is_recovery=True),
+    },
+)
+def test_new_cards_need_no_recovery_unless_a_replica_could_pass_over_a_backup(edit):
+    assert edit.verdict().refusals == ()
 
 
 def test_each_code_has_a_case_and_a_line_in_the_manual():

@@ -8,6 +8,8 @@ import subprocess
 import urllib.request
 from contextlib import contextmanager
 
+import pytest
+
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, YES, card_of, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
@@ -293,6 +295,29 @@ def test_the_data_is_served_after_pis_have_died(stage):
         two_pis_die(owner)
         the_dead_return(owner)
         the_newest_copy_dies(owner)
+
+
+@pytest.mark.rare
+@fresh(4, powered=False, prepared=True, most_s=900.0)
+def test_two_new_cards_do_not_start_an_app_on_the_old_replica_of_the_third_pi(stage):
+    with founded_by_an_owner(stage) as (owner, _sheet, _images):
+        owner.writes("diary", "february", "pi1", "pi3")
+        stage.world.cut("pi1")
+        owner.until_served(diary="february")
+        owner.writes("diary", "march")
+        owner.asks("backup diary", 0)
+        for name in ("pi2", "pi3"):
+            stage.world.cut(name)
+            stage.world.flash(name, card_of(stage, name))
+            stage.world.plug(name)
+            stage.world.wait_for_ssh(name)
+        assert "a backup may be newer than its replica on pi1" in owner.asks("up --yes", 2)
+        stage.world.plug("pi1")
+        stage.world.wait_for_ssh("pi1")
+        assert "a backup may be newer than its replica on pi1" in owner.asks("up --yes", 2)
+        owner.types("recover")
+        owner.until_served(diary="march", album="photos")
+        owner.asks("up --yes", 0)
 
 
 @fresh(4, powered=False, prepared=True, most_s=1_200.0)

@@ -295,6 +295,7 @@ class Recovery:
             lost=lost,
             keeps_versions=not self._settings.with_edits,
             expects_data=True,
+            is_recovery=True,
             if_outdated=IfOutdated.CONTINUE,
         )
         self._session.watcher.clear_display()
