@@ -79,8 +79,8 @@ def is_layer_whole(store: Path, layer: Mapping[str, Any]) -> bool:
 
 
 def _is_link_usable(folder: Path) -> bool:
-    """A layer is mounted through a short link, which may be missing: Podman makes it again from the name in the layer's
-    folder. It deletes the links of all layers when it removes a container whose own name a power cut has left empty."""
+    """A layer is mounted through a short link, which may be missing: the first start after a boot makes it again from
+    the name in the layer's folder (`repair_layer_links` in picluster-step)."""
     name = (folder / "link").read_text(encoding="ascii")
     if not name.isalnum() or not (folder / "diff").is_dir():
         return False
