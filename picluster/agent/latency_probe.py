@@ -75,7 +75,7 @@ def plan_measurement(node: str, cluster: str, configuration: Configuration) -> M
     if not configuration.addresses:
         raise ValueError("this cluster has no floating address, so no lease is renewed: add one to the inventory first")
     if address is None:
-        raise ValueError(f"{node} cannot hold a floating address, so it never renews a lease: measure on a candidate")
+        raise ValueError(f"{node} cannot hold a floating address, so it renews no lease. Measure on a node that can")
     others = tuple(voter for voter in configuration.voters if voter != node)
     needed = min(len(others), configuration.majority - (node in configuration.voters))
     if not others or needed < 1:

@@ -186,7 +186,7 @@ def _walk_entries(entries: list[Any], source: str, depth: int) -> Iterator[Entry
     """Yield all entries of a list of images, including those in folders. Raises ImageError if they are nested too deeply."""
     if depth > MOST_FOLDER_LEVELS:
         raise ImageError(
-            f"{source} is not a list of images: its folders are nested more than {MOST_FOLDER_LEVELS} levels deep"
+            f"{source} is not a list of images: its entries are nested more than {MOST_FOLDER_LEVELS} levels deep"
         )
     for entry in entries:
         if not isinstance(entry, dict):

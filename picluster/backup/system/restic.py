@@ -182,7 +182,7 @@ class Restic:
             except OSError as error:
                 raise BackupError(f"damaged files cannot be moved ({error.strerror}). {fix}") from error
         else:
-            raise BackupError(f"restic cannot remove these damaged files from a server. {fix}")
+            raise BackupError(f"restic cannot delete damaged files in a remote repository. {fix}")
 
     @cached_property
     def _sparse_option(self) -> tuple[str, ...]:

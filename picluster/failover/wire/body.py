@@ -230,7 +230,7 @@ def _read_grant_with_history(body: bytes, offset: int) -> tuple[Grant, int]:
     """Decode a grant that also says for how long no other node has had one. Return it and the offset after it."""
     number, ask, alone_ms = _GRANT_WITH_HISTORY.unpack_from(body, offset)
     if not alone_ms:
-        raise make_malformed_error("a grant with a history of 0 ms")
+        raise make_malformed_error("a grant's history field is 0")
     address, offset = read_name(body, offset + _GRANT_WITH_HISTORY.size)
     return Grant(address, number, ASKS[ask], alone_ms), offset
 

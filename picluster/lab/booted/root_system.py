@@ -129,7 +129,7 @@ def lab_system(debian: int) -> System:
     if debian not in RELEASES:
         raise LabError(f"a virtual Pi cannot boot Debian {debian}. Choose one of: {', '.join(map(str, RELEASES))}")
     if debian != DEBIAN and not _has_debian_mirrors():
-        raise LabError("this machine does not run Debian, so its apt mirrors have no Debian releases. Omit --debian")
+        raise LabError("this machine does not run Debian, so it has no Debian mirror configured. Omit --debian")
     return replace(LAB, debian=debian)
 
 

@@ -24,7 +24,7 @@ def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
         choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
         raise PiclusterError(f"{name} has several containers. Choose one of {choices}")
     if service.container is None:
-        raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
+        raise PiclusterError(f"{name} does not run in a container. Log in to its node: picluster ssh NODE")
     return service
 
 

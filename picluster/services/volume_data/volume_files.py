@@ -46,7 +46,7 @@ def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
     """
     if not service.mounted_volumes:
         raise PiclusterError(
-            f"{service.name} has no volume. Its files are next to the inventory; `picluster up` copies them"
+            f"{service.name} has no volume. Edit the files next to the inventory; `picluster up` copies them"
         )
     if source := dict((*service.files, *service.secrets)).get(typed_path):
         raise PiclusterError(f"{typed_path} is a copy of {source}. Edit the original and run picluster up")

@@ -154,7 +154,7 @@ def test_an_app_that_still_ends_on_a_pi_has_not_stopped(tmp_path):
 def test_a_group_has_no_place_if_its_apps_are_on_different_sides(tmp_path):
     house = House(HOME + HOME.replace("home", "wiki") + "held = true\n")
     make_side(house, tmp_path).mark(AppPlace.UNPROVED_HERE)
-    with pytest.raises(PiclusterError, match="only some of home and wiki"):
+    with pytest.raises(PiclusterError, match="only some of the apps home and wiki"):
         make_side(house, tmp_path, apps=("home", "wiki")).read_place()
 
 

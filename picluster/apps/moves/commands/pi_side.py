@@ -53,7 +53,7 @@ class PiSide:
         marks = collect_marks(self._cluster.fetch_snapshot())
         absences = [find_absence(part.app_name, marks.get(part.app_name), is_held=part.is_held) for part in self._services]
         if any(absences) and not all(absences):
-            raise PiclusterError(f"the Pis have only some of {join_with_and(self._apps)}. See picluster ps")
+            raise PiclusterError(f"only some of the apps {join_with_and(self._apps)} are on the Pis. See picluster ps")
         mark = marks.get(self._apps[0])
         return mark.place if mark else None
 

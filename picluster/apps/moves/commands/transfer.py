@@ -155,7 +155,7 @@ class Transfer:
         if self._mount_points is not None and (changed_points := self._mount_points ^ mount_points):
             # It would look as if its files had been deleted.
             problem = f"{min(changed_points)} was mounted or unmounted on {self._host.name} during the copy"
-            raise PiclusterError(f"{problem}. Mount it so that it stays mounted while the app is stopped")
+            raise PiclusterError(f"{problem}. Mount it on the host, independently of the app")
         self._mount_points = mount_points
         to_sync = []
         if not is_last:

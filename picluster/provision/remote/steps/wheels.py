@@ -82,7 +82,7 @@ class Wheel:
         """Return the name of the wheel's .dist-info folder. Raises Failure unless exactly one has a RECORD."""
         records = [name for name in self._archive.namelist() if name.endswith(".dist-info/RECORD") and name.count("/") == 1]
         if len(records) != 1:
-            raise Failure(f"{self.name} is not a wheel: it has {len(records)} RECORDs")
+            raise Failure(f"{self.name} is not a wheel: it has {len(records)} RECORD files")
         return records[0].rpartition("/")[0]
 
     def _read_record(self) -> dict[str, str]:
