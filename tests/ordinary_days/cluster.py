@@ -68,9 +68,9 @@ class Cluster:
         apps.write_compose_file(self._home.stage.desk, app, edition)
         return self._type("up", "--yes")
 
-    def read_log(self, app: str) -> str:
+    def has_logged(self, app: str, text: str) -> bool:
         [result] = self._home.run(self._home.picluster("services", "logs", app, quiet=True))
-        return result.output
+        return text in result.output
 
     def find_unprotected(self) -> list[str]:
         """Return the apps that no other Pi would take over now."""

@@ -42,7 +42,7 @@ class House(Protocol):
 
     def settle(self) -> list[str]: ...
 
-    def read_log(self, app: str) -> str: ...
+    def has_logged(self, app: str, text: str) -> bool: ...
 
     def find_unprotected(self) -> list[str]: ...
 
@@ -138,10 +138,10 @@ class Days:
 
     def _find_lost_lines(self) -> list[str]:
         def has_last_line() -> bool:
-            return "chatter 39999" in self._house.read_log("busy")
+            return self._house.has_logged("busy", "chatter 39999")
 
         complaints = self._await(has_last_line, "the log of busy has its last line")
-        quiet_apps = (app for app in ("diary", "edited") if f"{app} has started" not in self._house.read_log(app))
+        quiet_apps = (app for app in ("diary", "edited") if not self._house.has_logged(app, f"{app} has started"))
         return complaints + [f"the log of {app} has lost its lines" for app in quiet_apps]
 
     def _store_large_file(self, task: str) -> list[str]:
