@@ -110,10 +110,11 @@ class ControlGroup:
         )
         return ["sh", "-c", JOIN_SCRIPT, program, *procs_files, "--", *arguments]
 
-    def freeze(self) -> None:
-        """Suspend all processes of the group, and wait until that has taken effect."""
+    def freeze(self, *, wait: bool = True) -> None:
+        """Suspend all processes of the group. One that is in a system call stops at its end; `wait` waits for that."""
         (self._unified / "cgroup.freeze").write_text("1", encoding="ascii")
-        _wait_until(lambda: "frozen 1" in (self._unified / "cgroup.events").read_text(encoding="ascii"))
+        if wait:
+            _wait_until(lambda: "frozen 1" in (self._unified / "cgroup.events").read_text(encoding="ascii"))
 
     def thaw(self) -> None:
         (self._unified / "cgroup.freeze").write_text("0", encoding="ascii")

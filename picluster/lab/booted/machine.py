@@ -130,9 +130,9 @@ class Machine:
         """Return the path by which this machine reaches a path of the running Pi, even in its file systems in memory."""
         return Path(f"/proc/{self.find_init_pid()}/root") / path.lstrip("/")
 
-    def freeze(self) -> None:
+    def freeze(self, *, wait: bool = True) -> None:
         """Suspend all processes of the Pi. The kernel, and so the Pi's network, continues to run."""
-        self._group.freeze()
+        self._group.freeze(wait=wait)
 
     def thaw(self) -> None:
         self._group.thaw()

@@ -330,6 +330,8 @@ class MachineWorld(NamespaceWorld):
     def _end_writing(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:
         """Take the power from the Pi's card. This comes before the kill, at which the kernel would write out its volumes."""
         if card := self._storage.get(name):
+            with suppress(FileNotFoundError):  # its control group is gone already
+                self._pis[name].freeze(wait=False)  # or its programs would see their writes fail
             self._pis[name].limit_disk(card.device, UNLIMITED)  # the Pi is not gone while a write waits
             if programs[0].poll() is not None:
                 card.write_back()  # in a container, systemd leaves that out of a shutdown
