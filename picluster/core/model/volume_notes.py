@@ -25,6 +25,23 @@ def fault_note_name(volume: str) -> str:
     return f"{volume}.fault"
 
 
+def kill_note_name(service: str) -> str:
+    """Return the name of the note that the replicator writes before it kills a service. The note's text comes from
+    `format_kill_note`."""
+    return f"{service}.kill"
+
+
+def format_kill_note(now_ns: int, *, is_taken: bool) -> str:
+    """`is_taken` says that another node has taken the service's volume over. The time is that of CLOCK_BOOTTIME."""
+    return f"{now_ns} {'taken' if is_taken else 'expired'}"
+
+
+def parse_kill_note(text: str) -> tuple[int, bool] | None:
+    """Return the arguments of `format_kill_note`, or None for any other text."""
+    time_ns, _, cause = text.partition(" ")
+    return (int(time_ns), cause == "taken") if time_ns.isdecimal() else None
+
+
 def wear_note_name(volume: str) -> str:
     """Return the name of the note that lists the nodes whose cards have returned damaged data of the volume."""
     return f"{volume}.wear"

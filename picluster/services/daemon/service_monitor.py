@@ -12,11 +12,18 @@ from picluster.core.model.executor_messages import (
     Task,
 )
 from picluster.core.model.service_notes import DAMAGE_NOTE, end_note_name, parse_noted_exit_code, start_note_name
-from picluster.core.model.volume_notes import closing_note_name, fault_note_name, opening_note_name
+from picluster.core.model.volume_notes import (
+    closing_note_name,
+    fault_note_name,
+    kill_note_name,
+    opening_note_name,
+    parse_kill_note,
+)
 from picluster.services.daemon.share_watch import ShareWaits, ShareWatch
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.crash_loops import CrashHistory, build_failure_reason
 from picluster.services.rules.lifecycle import ServiceLifecycle
+from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.restarts import RestartState
 from picluster.services.rules.start_blockers import Obstacles
 from picluster.services.rules.unit_view import GONE, UNKNOWN, UnitView
@@ -194,9 +201,18 @@ class ServiceMonitor:
         elif job not in ("", "0"):
             view = replace(view, has_job=True)
             obstacles.delay = obstacles.delay or Reason(Code.AWAITS_UNIT)
-        if task.name in self._lifecycle.pauses and world.freezer and world.freezer.is_frozen(task.name):
-            view = replace(view, frozen=True, blocks_systemd=world.freezer.blocks_systemd(task.name))
+        if task.name in self._lifecycle.pauses:
+            if world.freezer and world.freezer.is_frozen(task.name):
+                view = replace(view, frozen=True, blocks_systemd=world.freezer.blocks_systemd(task.name))
+            view = replace(view, replicator_kill=self._read_replicator_kill(task))  # last, since it precedes the kill
         return self._apply_restart_policy(task, now_ns, view) if task.restart else view
+
+    def _read_replicator_kill(self, task: Task) -> KillCause | None:
+        """Return why the replicator kills the paused service, or None if it has not done so in this pause."""
+        killed_ns, is_taken = parse_kill_note(self._world.volume_note(kill_note_name(task.name)) or "") or (0, False)
+        if not killed_ns or killed_ns < self._lifecycle.get_life_end_ns(task.name):
+            return None
+        return KillCause.SUCCESSOR if is_taken else KillCause.VOLUME_CLOSED
 
     def _apply_restart_policy(self, task: Task, now_ns: int, view: UnitView) -> UnitView:
         """Record a new run or exit of an app's container, and return its view adjusted by its restart policy.

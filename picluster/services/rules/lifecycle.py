@@ -333,6 +333,10 @@ class ServiceLifecycle:
         ends_ns = [self._life_ends_ns.get(name, 0) for name, view in views.items() if view.has_processes]
         return any(end_ns < time_ns for end_ns in (*ends_ns, *map(self._compute_life_end_ns, self._addresses.values())))
 
+    def get_life_end_ns(self, service: str) -> int:
+        """Return when the service is or was to be paused or killed, or 0 if it has no permit."""
+        return self._life_ends_ns.get(service, 0)
+
     def list_held_services(self) -> Collection[str]:
         return self._map_services_to_addresses().keys()
 
@@ -420,9 +424,10 @@ class ServiceLifecycle:
             held_address = self._map_services_to_addresses().get(task.name)
             is_paused = view.frozen and view.has_processes
             pause.was_frozen = pause.was_frozen or is_paused
+            # The replicator's kill looks like a stop until it has thawed the service, and the processes have ended.
+            stop_cause = view.replicator_kill or KillCause.STOPPED
             if pause.cause is None and pause.was_frozen and not is_paused:
-                # The replicator has killed it, for the node that wants its volume. It may not have thawed it yet.
-                pause.cause = KillCause.SUCCESSOR
+                pause.cause = stop_cause
                 if not view.has_processes:
                     yield Kill(task, pause.cause)  # This only reports the cause.
             if not view.has_processes:
@@ -436,7 +441,7 @@ class ServiceLifecycle:
             is_renewed = held_address is not None and now_ns < self._compute_life_end_ns(held_address)
             is_stopping = task.stopped or view.blocks_systemd or view.state == "deactivating"
             if not task.may_pause or (is_stopping and not is_renewed):
-                self.pauses.mark_for_kill(task.name, KillCause.STOPPED)
+                self.pauses.mark_for_kill(task.name, stop_cause)
             if pause.cause is not None:
                 pause.reset_ns = pause.reset_ns or now_ns + DYING_NS
                 yield from self._kill_or_reset([task], pause.cause, pause.reset_ns, now_ns, views)

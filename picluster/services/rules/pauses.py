@@ -29,6 +29,7 @@ class KillCause(enum.Enum):
     WHILE_STOPPING = "its lease ended while it was stopping"
     NOT_FROZEN = "its lease was not renewed in time, and the kernel cannot freeze it"
     SUCCESSOR = "another node took over while it was paused"
+    VOLUME_CLOSED = "the lease of its volume ended while it was paused"
     UNPROVEN = "no majority could confirm that it did not run elsewhere while it was paused"
     STOPPED = "it was stopped or changed while it was paused"
     SLOW_STOP = "it did not stop in time"

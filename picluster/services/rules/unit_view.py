@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.services.rules.pauses import KillCause
 
 UNKNOWN = "unknown"
 """The state of a unit until systemd has answered."""
@@ -34,6 +35,8 @@ class UnitView:
     """Whether its slice is frozen. A backup freezes the unit within it, which does not count."""
     blocks_systemd: bool = False
     """Whether systemd is starting a command in the frozen slice. It does nothing else until that command runs."""
+    replicator_kill: KillCause | None = None
+    """Why the replicator kills the paused service, if it does."""
 
     @property
     def has_processes(self) -> bool:

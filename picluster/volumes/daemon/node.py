@@ -9,6 +9,7 @@ from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
+from picluster.core.model.volume_notes import format_kill_note, kill_note_name
 from picluster.core.model.volume_space import Space
 from picluster.volumes.daemon.scheduler import Scheduler
 from picluster.volumes.rules.lineage import Lineage
@@ -310,13 +311,18 @@ class LocalNode:
     """Returns what `write_note` has written since the boot, even in an earlier replicator."""
     scheduler: Scheduler = field(default_factory=Scheduler)
 
-    def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None]) -> None:
+    def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None], *, is_taken: bool = False) -> None:
         """Kill the services that still use a volume, and then unmount it. Raises VolumeError.
 
         This is the one way to close a volume whose services have not stopped. The executor may be late, or have paused them,
-        and with a renewal they would write beside the volume.
+        and with a renewal they would write beside the volume. `is_taken` says that another node holds it now, which the
+        executor then reports as the cause.
         """
         for service in self.users(volume.name):
+            try:
+                self.write_note(kill_note_name(service), format_kill_note(self.now_ns(), is_taken=is_taken))
+            except OSError as error:  # the kill must not depend on the note
+                self.log(f"cannot record why {service} is killed: {error}")
             self.kill(service)
             self.log(f"killing {service}: the lease of its volume {volume.name} has ended")
         unmount(volume)

@@ -184,7 +184,7 @@ class SnapshotCopies:
             except VolumeError as error:
                 self._node.log(f"{volume.name}: {error}")
 
-    def _close_by_force(self, volume: Volume, sender: Sender | None) -> None:
+    def _close_by_force(self, volume: Volume, sender: Sender | None, *, is_taken: bool = False) -> None:
         """End the sender's turn and, if the volume is open, kill its services and unmount it. Without a sender, the turn is
         that of an earlier process. Raises VolumeError."""
         with self._locks[volume.name]:
@@ -192,7 +192,7 @@ class SnapshotCopies:
             if sender is not None:
                 sender.end()
             if was_open:
-                self._node.close_by_force(volume, self._node.files.close)
+                self._node.close_by_force(volume, self._node.files.close, is_taken=is_taken)
                 self._node.log(f"closed {volume.name}: its lease has ended")
 
     def _announce_last_changes(self, volume: Volume) -> None:
@@ -251,7 +251,7 @@ class SnapshotCopies:
                 raise VolumeError(f"{self._node.name} has the lease of {volume.name} again")
             self._node.files.prepare(volume)
             sender = self._senders.get(volume.name)
-            self._close_by_force(volume, sender)
+            self._close_by_force(volume, sender, is_taken=True)
             if sender is not None:
                 sender.await_last_round(request.heir)
             self._last_changes.send(volume, request.heir)
@@ -420,7 +420,7 @@ class SnapshotCopies:
         sender = self._senders.get(volume.name)
         if turn < self._node.files.turn(volume) or (sender and turn <= sender.writer.turn):
             raise VolumeError(f"{self._node.name} has newer data for {volume.name}")
-        self._close_by_force(volume, self._senders.pop(volume.name, None))
+        self._close_by_force(volume, self._senders.pop(volume.name, None), is_taken=True)
 
     def _retire_live_data(self, volume: Volume, request: TakeSnapshot, turn: int) -> None:
         """Remove the data that a service has used here, since another node has continued.

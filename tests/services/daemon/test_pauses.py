@@ -6,6 +6,7 @@ import pytest
 
 from picluster.core.model.executor_messages import Guard, Hold, Leave, ServiceLease
 from picluster.core.model.services import ServiceState
+from picluster.core.model.volume_notes import format_kill_note, kill_note_name
 from picluster.services.daemon.daemon import Executor
 from picluster.services.rules.pauses import KillCause
 from tests.services.daemon.test_daemon import NAMES, WITH_DATA, Board, S, restarted
@@ -22,7 +23,10 @@ class PausingBoard(Board):
         self.is_spawning = False
         self.has_freezer = True
         self.world.processes.kill = self.kill
-        self.world = replace(self.world, freezer=self, leases=lambda: self.leases)
+        self.notes = {}
+        self.world = replace(
+            self.world, freezer=self, leases=lambda: self.leases, volume_note=lambda name: self.notes.get(name, "")
+        )
         self.executor = Executor(self.world)
         self.hears(Guard((APP,)))
         self.renew()
@@ -47,6 +51,9 @@ class PausingBoard(Board):
     def renew(self, alone_since_ns=1, address="home"):
         self.leases["home"] = ServiceLease(self.now_ns + 3 * S, alone_since_ns, may_pause=True)
         return self.hears(Hold(address, self.now_ns + 3 * S, (APP,), alone_since_ns=alone_since_ns))
+
+    def note_kill(self, *, is_taken, ago_s=0):
+        self.notes[kill_note_name("home")] = format_kill_note(self.now_ns - ago_s * S, is_taken=is_taken)
 
     def wait(self, seconds):
         self.now_ns += int(seconds * S)
@@ -86,7 +93,7 @@ ENDS = {
     "an agent of 0.5.0": (lambda board: board.hears(Hold("home", board.now_ns + 3 * S, (WITH_DATA,))), KillCause.STOPPED),
     "systemd waits": (lambda board: setattr(board, "is_spawning", True), KillCause.STOPPED),
     "the executor stops": (lambda board: board.executor.close(), KillCause.STOPPED),
-    "ended by the replicator": (lambda board: setattr(board, "frozen", False), KillCause.SUCCESSOR),
+    "thawed by hand": (lambda board: setattr(board, "frozen", False), KillCause.STOPPED),
 }
 
 
@@ -100,13 +107,42 @@ def test_every_other_end_is_a_kill_with_its_cause(board, end, cause):
     assert f"killed by picluster because {cause.value}" in notes
 
 
-def test_a_kill_by_the_replicator_has_its_cause_even_before_the_thaw(board):
+@pytest.mark.parametrize(
+    ("is_taken", "ago_s", "cause"),
+    [(True, 0, KillCause.SUCCESSOR), (False, 0, KillCause.VOLUME_CLOSED), (True, 15, KillCause.STOPPED)],
+    ids=["taken over", "lease ended", "killed in an earlier pause"],
+)
+@pytest.mark.parametrize(
+    ("is_frozen", "has_processes", "state"),
+    [
+        (True, True, "spawning"),
+        (True, True, "deactivating"),
+        (True, False, "active"),
+        (True, False, "inactive"),
+        (False, True, "active"),
+        (False, True, "deactivating"),
+        (False, False, "inactive"),
+    ],
+)
+def test_the_cause_does_not_depend_on_how_far_a_kill_has_got(board, is_taken, ago_s, cause, is_frozen, has_processes, state):
     board.wait(10)
     board.hears()
-    board.systemd.states[APP.unit] = "inactive"
+    board.note_kill(is_taken=is_taken, ago_s=ago_s)
+    board.frozen = is_frozen
+    board.is_spawning = state == "spawning"
+    board.systemd.states[APP.unit] = "active" if board.is_spawning else state
+    board.world.processes.pids = lambda _service: frozenset({7} if has_processes and "kill" not in board.done else ())
     board.hears()
-    assert board.done == ["freeze", "kill", "thaw"]
-    assert KillCause.SUCCESSOR.value in board.report()[1]
+    assert board.done[:2] == ["freeze", "kill"]
+    assert board.report()[1] == f"killed by picluster because {cause.value}"
+
+
+def test_the_note_alone_kills_nothing(board):
+    board.wait(10)
+    board.note_kill(is_taken=True)
+    board.hears()
+    board.renew()
+    assert board.done == ["freeze", "thaw"]
 
 
 def test_it_is_killed_at_once_where_the_kernel_cannot_freeze(board):
@@ -126,6 +162,7 @@ def test_a_new_executor_follows_the_lease_that_the_agent_has_recorded(board, alo
 def test_a_new_executor_gives_a_service_that_the_replicator_has_killed_its_time_to_end(board):
     board.wait(10)
     restarted(board)
+    board.note_kill(is_taken=True)
     board.frozen = False
     board.world.processes.kill = board.done.append
     board.wait(0)

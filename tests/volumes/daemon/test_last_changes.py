@@ -1,10 +1,12 @@
 """A volume across the pause of its services, and the last changes of a writer that has only lost its lease."""
 
+import errno
 import time
 from dataclasses import replace
 
 import pytest
 
+from picluster.core.model.volume_notes import kill_note_name, parse_kill_note
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.rules import messages
 from tests.volumes.daemon.house import DIARY, Disk, House, until
@@ -23,6 +25,8 @@ class PausingHouse(House):
     def __init__(self):
         self.calls = []
         self.pauses = []
+        self.kills = []
+        """Whether the note said, at the moment of each kill, that another node has taken over."""
         super().__init__(replace(DIARY, copy_s=3_600))
         live = self.start("pi1")
         self.until_current("pi1", "pi2")
@@ -34,8 +38,21 @@ class PausingHouse(House):
         def now_ns():
             return time.monotonic_ns() + self.later_ns
 
+        notes = {}
+
+        def write_note(name, text):
+            notes[name] = text
+            node.write_note(name, text)
+
+        def kill(service):
+            _, is_taken = parse_kill_note(notes[kill_note_name(service)])
+            self.kills.append(is_taken)
+            node.kill(service)
+
         return replace(
             node,
+            write_note=write_note,
+            kill=kill,
             now_ns=now_ns,
             lease_ns=lambda volume: now_ns() + 10**9 if self.holds(node.name, volume) else 1,
             may_pause=lambda _volume: True,
@@ -92,7 +109,7 @@ def test_a_new_lease_after_another_holder_does_not_continue_the_turn(house):
     house.unbroken = False
     house.holder = "pi1"
     until(lambda: not house.disks["pi1"].mounted)
-    assert house.running == set()
+    assert (house.running, house.kills) == (set(), [False])
 
 
 @pytest.mark.parametrize("frozen", [False, True])
@@ -100,6 +117,7 @@ def test_a_successor_gets_the_last_changes_of_a_writer_that_is_still_there(house
     house.lose_lease(frozen=frozen)
     assert house.start("pi2") == ["last"]
     assert house.running == set()
+    assert house.kills == [True] or not frozen
     until(lambda: house.disks["pi1"].live is None)
     assert house.kept == house.last_seconds == []
 
@@ -111,6 +129,17 @@ def test_a_paused_service_is_killed_before_the_data_of_its_successor_arrives(hou
     house.up.add("pi1")
     until(lambda: house.last_seconds == ["pi1"])
     assert (house.running, house.disks["pi1"].mounted) == (set(), False)
+    assert house.kills == [True]
+
+
+def test_services_are_killed_even_if_the_cause_cannot_be_recorded(house):
+    def fail(_name, _text):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    killed = []
+    node = replace(house.replicators["pi1"]._node, write_note=fail, kill=killed.append)
+    node.close_by_force(DIARY, lambda _volume: killed.append("unmounted"))
+    assert killed == ["app", "unmounted"]
 
 
 def test_a_late_request_does_not_end_a_writer_that_has_its_lease(house):
