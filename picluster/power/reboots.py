@@ -71,7 +71,7 @@ def reboot(pool: NodePool, node: Node, shell: Shell, pause: Callable[[float], No
         except AccessError as error:
             problem = str(error)
         pool.disconnect(node.name)  # a node that goes down does not close its connections
-    raise AccessError(f"not back {BOOT_S:.0f} s after it was told to reboot: {problem}")
+    raise AccessError(f"did not come back within {BOOT_S:.0f} s of the reboot command: {problem}")
 
 
 def request_reboot(shell: Shell, verb: Literal["reboot", "poweroff"]) -> None:

@@ -51,7 +51,7 @@ def uses_local_agent(inventory_path: Path | None, run_dir: Path) -> bool:
     try:
         find_inventory(None)
     except PiclusterError as error:
-        raise PiclusterError(f"no agent is running on this machine. To query another node: {error}") from error
+        raise PiclusterError(f"no agent is running on this machine. Cannot query another node: {error}") from error
     return False
 
 

@@ -54,8 +54,8 @@ def describe_floating(node: str, old: str, new: str) -> tuple[str, str]:
     return (
         f"{node}'s address {old} can float, so the apps respond there even while {node} is off. "
         f"SSH and other ports still go to {node}.",
-        f"{node} then gets {new}, and open connections to it drop. Your router must not assign either address to "
-        "another device.",
+        f"If it floats, {node} gets {new}, and open connections to {node} drop. Your router must not assign either "
+        "address to another device.",
     )
 
 

@@ -132,7 +132,7 @@ class MachineWorld(NamespaceWorld):
     def stall(self, name: str, seconds: float) -> None:
         """Block all reads and writes of the Pi's card for some seconds, and return at once. Raises LabError."""
         if not 0 < seconds <= LONGEST_STALL_S:
-            raise LabError(f"a card cannot pause for {seconds:g} s. Choose more than 0, and at most {LONGEST_STALL_S:g}")
+            raise LabError(f"a stall must last more than 0 s and at most {LONGEST_STALL_S:g} s, not {seconds:g} s")
         self._pis[name].stall_disk(self._storage[name].device, seconds)
 
     def replug(self, name: str) -> None:

@@ -166,7 +166,7 @@ def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:
     finally:
         operator.close()
     if (successor := director.wait_for_service_node()) in ("", unplugged):
-        raise LabError(f"no other Pi took over the service of {unplugged}")
+        raise LabError(f"no other Pi took over the service from {unplugged}")
     frames = [
         Frame(at_s - screens[0][0], draw_screen(snapshot, PICTURE_WIDTH, ANIMATION_HEIGHT, view))
         for at_s, snapshot in screens

@@ -316,7 +316,7 @@ def _require_outlet_on(outlet: Outlet, holder: Node) -> None:
     try:
         is_on = outlet.is_on()
     except PowerError as error:
-        raise PowerError(f"{error}; to drill without the outlet: --by {SYSRQ}") from error
+        raise PowerError(f"{error}; to run the drill without switching the outlet, use --by {SYSRQ}") from error
     if not is_on:
         raise PowerError(
             f"{outlet} is off, but {holder.name} is running: correct the outlet of {holder.name} in the inventory"

@@ -175,7 +175,7 @@ class Sudo:
 
     @property
     def wrong_password_message(self) -> str:
-        return f"sudo refused the password of {self._account_label}"
+        return f"sudo rejected the password for {self._account_label}"
 
 
 def wait_for_start(

@@ -274,7 +274,7 @@ class LoginByPassword(_Login):
                 return
             refused.append(password)
         if refused:
-            raise AccessError(f"the password of {route.user} was refused; check the user in the inventory")
+            raise AccessError(f"the password for {route.user} was rejected; check the user in the inventory")
         raise AccessError(self._describe_lockout())
 
     def _try_password(self, transport: paramiko.Transport, password: Password) -> bool:

@@ -45,7 +45,7 @@ def _select_services(snapshot: ClusterSnapshot, name: str | None) -> Sequence[Se
     if name and not views:
         names = list(dict.fromkeys(view.app_name for view in snapshot.services))
         raise PiclusterError(
-            f"the Pis have no service {name}. {suggest_option(name, names) if names else 'Run picluster up'}"
+            f"the cluster has no service named {name}. {suggest_option(name, names) if names else 'Run picluster up'}"
         )
     return views
 

@@ -32,7 +32,7 @@ def get_service_view(snapshot: ClusterSnapshot, service: str) -> ServiceView:
     if view is None:
         known_names = ", ".join(service.name for service in snapshot.services) or "none"
         raise ControlError(
-            f"the agents have no service {service}, only: {known_names}. If it is new, run picluster up first"
+            f"unknown service {service}; the cluster has: {known_names}. If it is new, run picluster up first"
         )
     return view
 

@@ -140,7 +140,8 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
     for words in (["status"], ["move", "web", "--to", "pi2"]):
         assert main([*words, "--run-dir=run"]) == 2
         assert (
-            "no agent is running on this machine. To query another node: no inventory found here" in capsys.readouterr().err
+            "no agent is running on this machine. Cannot query another node: no inventory found here"
+            in capsys.readouterr().err
         )
     put("inventory/home.toml")
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby", "pi1"]):

@@ -168,7 +168,7 @@ def test_a_small_pi_whose_card_pauses_and_whose_switch_goes_off() -> None:
     marks = marks_of_the_lab()
     assert "921600 kB" in lab("shell", "pi1", "grep", "MemTotal", "/proc/meminfo").stdout
     assert answer("stall", "pi1", "1.5")["stall_s"] == 1.5
-    assert "cannot pause for -1 s" in lab("stall", "pi1", "-1").stderr
+    assert "s, not -1 s" in lab("stall", "pi1", "-1").stderr
     assert "there is no 'pi9'" in lab("switch", "off", "pi9").stderr
     assert answer("switch", "off")["without_link"] == ["pi1", "pi2", "pi3"]
     assert not answer("status")["answering"]

@@ -71,7 +71,7 @@ def test_two_voters_at_one_outlet_are_not_cut_and_one_that_does_not_vote_is_told
 def test_an_outlet_that_does_not_answer_is_told_before_anything_is_done() -> None:
     stack, plug = plugged()
     stack.answers_of_plug = False
-    with pytest.raises(PowerError, match="not reached; to drill without the outlet: --by sysrq"):
+    with pytest.raises(PowerError, match="not reached; to run the drill without switching the outlet, use --by sysrq"):
         stack.drill().survey(WEB)
     assert plug.orders == []
 

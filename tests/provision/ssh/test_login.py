@@ -117,7 +117,7 @@ def test_a_password_that_stays_wrong_is_an_error_that_does_not_repeat_it(tmp_pat
     with (
         Server(KEYS_OR_PASSWORD, "raspberry") as server,
         log_of() as log,
-        pytest.raises(AccessError, match=r"the password of pi was refused") as refusal,
+        pytest.raises(AccessError, match=r"the password for pi was rejected") as refusal,
     ):
         within(PATIENCE_S, lambda: controller.connect(server.port, user="pi", hosts=["127.0.0.1", "localhost"]))
     assert len(controller.questions) == 3, "and no other address is tried with it"

@@ -250,7 +250,7 @@ def test_a_sudo_password_that_stays_wrong_is_an_error(
     # Nowhere in one piece, so that a traceback shows it only where the program does.
     other = another(controller, tmp_path, [f"sword{'fish'}-{number}" for number in range(1, 4)])
     shell = other.connect(sshd.port)
-    with log_of() as log, pytest.raises(AccessError, match=f"sudo refused the password of {PI} on pi1") as refusal:
+    with log_of() as log, pytest.raises(AccessError, match=f"sudo rejected the password for {PI} on pi1") as refusal:
         within(PATIENCE_S, lambda: list(shell.talk({"do": "facts"})) if talks else lines(shell, "true", root=True))
     shell.close()
     assert "".join(("sword", "fish")) not in f"{log()}{refusal.getrepr(showlocals=True)}{sshd.log()}"

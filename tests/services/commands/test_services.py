@@ -134,7 +134,7 @@ def test_maintenance_is_switched_on_and_off(node, capsys):
     ("words", "said"),
     [
         (("stop",), "which service? Specify one: picluster services stop NAME"),
-        (("stop", "hmoe"), "have no service hmoe, only: home"),
+        (("stop", "hmoe"), "unknown service hmoe; the cluster has: home"),
     ],
 )
 def test_what_is_not_clear_is_asked_for(node, capsys, words, said):
