@@ -24,7 +24,9 @@ WILDCARD_ADDRESSES = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses
 DOCKER_NETWORKS = IPv4Network("172.16.0.0/12")
 PRIVATE_NETWORKS = (
     DOCKER_NETWORKS,
-    *map(ip_network, ("10.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16", "192.168.0.0/16", "fd7a:115c:a1e0::/48")),
+    *map(
+        ip_network, ("10.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16", "192.168.0.0/16", "fe80::/10", "fd7a:115c:a1e0::/48")
+    ),
 )
 """Beside the home's own network, these have Docker's bridges and VPNs. The last is Tailscale's."""
 DISCOVERY_PORTS = {

@@ -27,7 +27,7 @@ def publish(tmp_path, port, more=""):
     [
         *((host, True) for host in ("0.0.0.0", "192.168.1.11", "[::]", "[fd00::11]", "[::ffff:192.168.1.11]")),
         *((host, False) for host in ("127.0.0.1", "127.0.0.2", "127.255.0.1", "[0:0:0:0:0:0:0:1]", "[::ffff:127.0.0.1]")),
-        *((host, False) for host in ("172.17.0.1", "100.64.0.7", "169.254.0.7", "[fd7a:115c:a1e0::7]")),
+        *((host, False) for host in ("172.17.0.1", "100.64.0.7", "169.254.0.7", "[fe80::7]", "[fd7a:115c:a1e0::7]")),
     ],
 )
 def test_a_port_is_open_to_the_house_only_if_it_was(tmp_path, host, is_open, site):
