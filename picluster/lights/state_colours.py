@@ -68,7 +68,7 @@ LIGHTS: Mapping[NodeState, Light] = {
     NodeState.HOLDER: Light(Colour.GREEN, Pattern.SOLID, "steady green: the address is here"),
     NodeState.READY: Light(Colour.GREEN, Pattern.HEARTBEAT, "alive, and ready to take over"),
     NodeState.WITNESS: Light(Colour.GREEN, Pattern.SLOW, "alive and voting, never takes an address"),
-    NodeState.STANDBY: Light(Colour.AMBER, Pattern.SLOW, "takes no addresses; safe to unplug"),
+    NodeState.STANDBY: Light(Colour.AMBER, Pattern.SLOW, "takes no addresses; safe to shut down"),
     NodeState.STARTING: Light(Colour.AMBER, Pattern.HEARTBEAT, "coming up, not counted yet"),
     NodeState.DEGRADED: Light(Colour.AMBER, Pattern.FAST, "alive, but unhealthy or poorly connected"),
     NodeState.NO_QUORUM: Light(Colour.RED, Pattern.FAST, "cannot reach a majority, so holds no address"),
