@@ -71,8 +71,8 @@ def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: 
     """Install the apps that are still with Docker on the Pis, move them in, and return the exit code.
 
     All awaited nodes are set up together, since one of them may be the machine with Docker, which has the images. `awaited`
-    says by node why it is still missing. No new move begins in a dry run, with `--wait`, `--limit` or `--only`, or after a
-    failed, refused or declined plan.
+    says by node why it is still missing. No new move begins in a dry run, while a node is missing, with `--limit` or
+    `--only`, or after a failed, refused or declined plan.
     """
     from picluster.apps.moves.commands.consent import Consent  # noqa: PLC0415  most runs have none
     from picluster.controller.commands.apps_from_docker import ArrivingApps  # noqa: PLC0415  as above
