@@ -133,7 +133,7 @@ def choose_node_and_version(
         "; ".join(f"{node}: {failure}" for node, failure in failures.items())
         or "no node with that data holds the service's address"
     )
-    raise BackupError(f"no node is using the data of {service}: {reason}. See picluster services")
+    raise BackupError(f"no node is using {service}'s data: {reason}. For details, run picluster services")
 
 
 def describe_version(version: Version) -> str:

@@ -152,7 +152,7 @@ class BlockDevice:
                 ) from error
             if not read_bytes:
                 raise ImageError(
-                    f"{self.path} ended unexpectedly, at {_format_offset(offset + done_bytes)}: check that it is "
+                    f"unexpected end of {self.path} at {_format_offset(offset + done_bytes)}: check that the card is "
                     "still inserted"
                 )
             done_bytes += read_bytes

@@ -106,7 +106,7 @@ def run(options: UpOptions) -> int:
     if app_names and (options.no_undo or options.wait_s):
         raise PiclusterError("--no-undo and --wait apply to all apps and services; omit the name")
     if options.json and not (options.yes or options.dry_run):
-        raise PiclusterError("--json cannot prompt; add --yes to apply the plan, or --dry-run to see it")
+        raise PiclusterError("cannot prompt with --json; add --yes to apply the plan, or --dry-run to see it")
     gc.set_threshold(100_000)  # imports and planning make many objects, and almost no garbage
     with nullcontext() if options.wait_s is not None else log_in_early(path, options.limit) as connector:
         return _set_up(options, path, app_names, connector)

@@ -112,7 +112,9 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
 def run(options: DrillOptions) -> int:
     """Run `picluster drill`: choose the service and address and test their failover, or show earlier results."""
     if options.json and not (options.yes or options.dry_run or options.history):
-        raise PiclusterError("--json cannot prompt; add --yes to run the drill, or --dry-run to check whether it could run")
+        raise PiclusterError(
+            "cannot prompt with --json; add --yes to run the drill, or --dry-run to check whether it could run"
+        )
     path, name = resolve_inventory_and_service(options.inventory, options.names)
     inventory = read_inventory(path)
     if options.history:

@@ -69,7 +69,9 @@ def run(options: PowerOptions) -> int:
     cuts_power = options.action in QUESTIONS
     show_outcomes = partial(print_outcomes, outlets, in_json=options.json)
     if cuts_power and options.json and not (options.yes or options.dry_run):
-        raise PiclusterError("--json cannot prompt; add --yes to switch the power, or --dry-run to see the current state")
+        raise PiclusterError(
+            "cannot prompt with --json; add --yes to switch the power, or --dry-run to see the current state"
+        )
     with lock_cluster(path, "power") if cuts_power and not options.dry_run else nullcontext():
         if cuts_power and not options.force:
             require_majority_without(path, inventory, nodes, as_json=options.json)

@@ -107,7 +107,7 @@ def test_nothing_is_taken_unless_somebody_says_so(home: Path) -> None:
     unasked = power(home, "pi1", "off", "--force")
     assert unasked.returncode == 2
     assert "Cut the power to pi1? Unwritten data is lost. Confirm with --yes" in unasked.stderr
-    assert "--json cannot prompt" in power(home, "pi1", "cycle", "--json").stderr
+    assert "cannot prompt with --json" in power(home, "pi1", "cycle", "--json").stderr
     assert orders(home, "pi1") == []
 
 

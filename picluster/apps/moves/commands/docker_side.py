@@ -150,5 +150,7 @@ def _list_networks(projects: Iterable[OldProject]) -> set[str]:
 def require_docker_project(host: DockerHost, name: str) -> OldProject:
     """Return the host's Docker project with this name. Raises PiclusterError if there is none."""
     if (project := host.read_project(name)) is None:
-        raise PiclusterError(f"Docker on {host.name} has no project {name}. Run docker compose create in its folder there")
+        raise PiclusterError(
+            f"Docker on {host.name} has no project {name}. Run docker compose create in the project's folder"
+        )
     return project

@@ -115,7 +115,9 @@ def check_movable(project: OldProject) -> None:
                 f"Docker deletes {container.name} when it stops, so the migration could not be undone. Run it without --rm"
             )
         if "com.docker.swarm.task.id" in container.labels:
-            raise PiclusterError(f"Swarm would start {container.name} again. Run it with docker compose")
+            raise PiclusterError(
+                f"{container.name} is managed by Swarm, which would restart it. Run it with docker compose instead"
+            )
         if len(project.select_parts([container.part]).containers) > 1:
             fix = f"Run docker compose up -d --scale {container.part}=1 there"
             raise PiclusterError(
