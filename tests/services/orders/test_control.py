@@ -138,7 +138,7 @@ def test_what_does_not_run_is_not_restarted(service, said):
 
 
 def test_a_service_that_agents_do_not_know_is_named_with_those_that_there_are():
-    with pytest.raises(ControlError, match="no service hmoe, only: home, names, photos"):
+    with pytest.raises(ControlError, match="unknown service hmoe; the cluster has: home, names, photos"):
         get_service_view(SCENE, "hmoe")
 
 
