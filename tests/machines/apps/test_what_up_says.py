@@ -185,7 +185,9 @@ def test_a_third_pi_gets_a_deleted_image_and_a_version_that_fails_late_is_undone
             assert app.is_as_written()
         app.forget_downloads()
         assert app.is_as_written()
-        assert "sesame" not in stage.pi("pi3").run("sh", "-c", "cat /proc/[0-9]*/cmdline /etc/systemd/system/cont*.service")
+        commands = stage.pi("pi3").run("sh", "-c", "ps -eww -o args && cat /etc/systemd/system/cont*.service")
+        assert "conmon" in commands
+        assert "sesame" not in commands
 
         app.inventory.write_text(app.inventory.read_text().replace("[apps.shows.services.shows]\nwatch_s = 1\n", ""))
         for tag, options, code in (("sound", "", 0), ("late", "", 1), ("late", "--no-rehearsal", 1)):
