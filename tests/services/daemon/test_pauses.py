@@ -133,7 +133,7 @@ def test_the_cause_does_not_depend_on_how_far_a_kill_has_got(board, is_taken, ag
     board.systemd.states[APP.unit] = "active" if board.is_spawning else state
     board.world.processes.pids = lambda _service: frozenset({7} if has_processes and "kill" not in board.done else ())
     board.hears()
-    assert board.done[:2] == ["freeze", "kill"]
+    assert board.done == ["freeze", "kill", *["thaw"] * (is_frozen and not has_processes)]
     assert board.report()[1] == f"killed by picluster because {cause.value}"
 
 
