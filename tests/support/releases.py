@@ -16,6 +16,7 @@ RELEASES = {
     "0.5.0": "bc022de4",
     "0.6.0": "b9b337bb",
     "0.7.0": "c718d123",
+    "0.8.0": "9a2557ff",
 }
 GIT = ("git", "-c", "safe.directory=*", "-C", str(PROJECT))
 
