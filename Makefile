@@ -4,7 +4,7 @@
 ##   make demo                 virtual Pis on this machine: pull a plug, and watch the address move
 ##   make test                 the fast tests, and a failover between real agents; about three minutes on two cores
 ##   make quick                the fast tests alone, as in: make quick ARGS=tests/inventory
-##   make check                formatting, lint and types; the controller's types also for macOS and Windows
+##   make check                formatting, lint, types (the controller's also for macOS and Windows), and a build without warnings
 ##   make format               fix what the formatter and the linter can fix
 ##   make clean                remove what make has set up here, and the tools' caches
 ##
@@ -139,6 +139,7 @@ zoo: $(VENV)/dev
 check: $(VENV)/dev
 	@$(BIN)/shellcheck $(addprefix picluster/services/systemd/picluster-,step links firewall) picluster/provision/systemd/picluster-netplan
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/python -m tests.portable.check_types
+	@$(BIN)/python -m tests.portable.check_build
 
 format: $(VENV)/dev
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .

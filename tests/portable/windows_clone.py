@@ -18,15 +18,20 @@ PARTS = (
 )
 
 
-def clone(directory):
+def copy_sources(directory):
     directory.mkdir()
     for part in PARTS:
         if (ROOT / part).is_dir():
             shutil.copytree(
-                ROOT / part, directory / part, symlinks=True, ignore=shutil.ignore_patterns("*.pyc.*", "*.secrets")
+                ROOT / part, directory / part, symlinks=True, ignore=shutil.ignore_patterns("__pycache__", "*.secrets")
             )
         else:
             shutil.copy(ROOT / part, directory)
+    return directory
+
+
+def clone(directory):
+    copy_sources(directory)
     for link in [path for path in directory.rglob("*") if path.is_symlink()]:
         target = link.readlink()
         link.unlink()
