@@ -64,6 +64,7 @@ SIOCGIFINDEX = 0x8933
 INTERFACE_REQUEST = struct.Struct("=15sxi20x")
 """struct ifreq: the interface's name, its index, and unused space (40 bytes; 32 on a 32-bit machine)."""
 ALL_NODES = ipaddress.IPv6Address("ff02::1")
+LONGEST_JUMP = 255
 MOST_AT_ONCE = 64
 """The most frames that one `receive_messages` reads from a socket, so that a flood cannot delay the renewal of a lease."""
 FRAME_LOST_ERRNOS = (errno.ENETDOWN, errno.ENOBUFS, errno.EAGAIN)
@@ -145,25 +146,28 @@ def build_solicitation(mac: bytes, source: ipaddress.IPv6Address, target: ipaddr
 
 def _build_arp_filter(addresses: Iterable[IPAddress]) -> bytes:
     """Return a BPF program that passes ARP requests and replies whose sender has one of these addresses."""
-    program = encode_instruction(LOAD_WORD, ARP_SENDER_AT)
-    for address in addresses:
-        program += encode_instruction(JUMP_IF_EQUAL, int(address), 0, 1) + PASS
-    return program + REFUSE
+    return _match_last_word(ARP_SENDER_AT, addresses)
 
 
 def _build_discovery_filter(addresses: Iterable[IPAddress]) -> bytes:
-    """Return a BPF program that passes neighbour advertisements for one of these addresses."""
+    """Return a BPF program that passes neighbour advertisements whose target ends like one of these addresses."""
     program = b""
     for offset, expected_byte in ((NEXT_HEADER_AT, ICMPV6), (TYPE_AT, NEIGHBOUR_ADVERTISEMENT)):
         program += encode_instruction(LOAD_BYTE, offset) + encode_instruction(JUMP_IF_EQUAL, expected_byte, 1, 0) + REFUSE
-    for address in addresses:
-        words = struct.unpack("!4I", address.packed)
-        for number, word in enumerate(words):
-            # If a word differs, jump over the rest of this address: two instructions per word, and the result.
-            program += encode_instruction(LOAD_WORD, TARGET_AT + 4 * number)
-            program += encode_instruction(JUMP_IF_EQUAL, word, 0, 2 * (len(words) - 1 - number) + 1)
-        program += PASS
-    return program + REFUSE
+    return program + _match_last_word(TARGET_AT + 12, addresses)
+
+
+def _match_last_word(offset: int, addresses: Iterable[IPAddress]) -> bytes:
+    """Return the end of a BPF program that passes a frame with the last four bytes of one of the addresses at `offset`.
+
+    Each address takes one instruction, since the old and the new program together have to fit into net.core.optmem_max.
+    Before Linux 6.8, that is 10,240 bytes on a 32-bit Pi.
+    """
+    words = [int.from_bytes(address.packed[-4:], "big") for address in addresses]
+    if len(words) > LONGEST_JUMP:
+        return PASS
+    jumps = (encode_instruction(JUMP_IF_EQUAL, word, len(words) - number) for number, word in enumerate(words))
+    return encode_instruction(LOAD_WORD, offset) + b"".join(jumps) + REFUSE + PASS
 
 
 # --- sockets ------------------------------------------------------------------------------------------------------------
@@ -236,7 +240,7 @@ class Neighbours:
                 continue
             parse = _parse_arp_frame if version == 4 else _parse_advertisement
             parsed_frames = (parse(interface, frame, raw_socket.mac) for frame in _read_pending_frames(raw_socket.socket))
-            messages += [message for message in parsed_frames if message is not None]
+            messages += [message for message in parsed_frames if message and message.address in raw_socket.addresses]
         return messages
 
     def close(self) -> None:
@@ -282,7 +286,7 @@ class Neighbours:
 
     @staticmethod
     def _attach_filter(raw_socket: RawSocket, version: int, addresses: set[IPAddress]) -> None:
-        """Attach a kernel filter to the socket that passes only messages about these addresses."""
+        """Attach a kernel filter to the socket that passes messages about these addresses, and hardly any others."""
         build_filter = _build_arp_filter if version == 4 else _build_discovery_filter
         attach_filter(raw_socket.socket, build_filter(sorted(addresses, key=int)))
         raw_socket.addresses = addresses
