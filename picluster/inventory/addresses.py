@@ -9,12 +9,18 @@ from picluster.inventory.network import Network, read_interface
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 
 HIGHEST_PRIORITY = 1_000
+MOST_ADDRESSES = 200
+"""Each node's gate has rules for all of them. `tests/failover/system/test_many_addresses.py` holds so many on one node."""
 
 
 def read_addresses(
     sections: Mapping[str, Table], network: Network, nodes: Mapping[str, Node]
 ) -> tuple[FloatingAddress, ...]:
     """Read the sections `[addresses.NAME]`, and return the valid floating addresses in the order of the file."""
+    if len(sections) > MOST_ADDRESSES:
+        problem = f"{len(sections)} floating addresses is too many"
+        fix = f"Use at most {MOST_ADDRESSES}: let apps share an address, or create two clusters"
+        list(sections.values())[MOST_ADDRESSES].add("address", problem, fix)
     addresses = (_read_floating_address(name, section, network, nodes) for name, section in sections.items())
     return tuple(floating for floating in addresses if floating is not None)
 

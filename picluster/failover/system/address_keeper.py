@@ -115,8 +115,8 @@ class KernelAddressKeeper:
         self._own_addresses_changed = False
 
     def list_missing_protections(self) -> tuple[str, ...]:
-        """Return a warning if there is no gate, so that the kernel cannot end leases by itself; otherwise an empty
-        tuple."""
+        """Return a warning if there is no gate, or only a part of it, so that the kernel cannot end leases by itself;
+        otherwise an empty tuple."""
         return (str(make_reason(Code.NO_GATE, self._gate_error)),) if self._gate_error else ()
 
     def describe_inability(self) -> str:
@@ -412,9 +412,14 @@ class KernelAddressKeeper:
 
     def _update_nat_rules(self) -> None:
         """Have the gate add its NAT rules if another program has begun to translate addresses."""
-        if self._gate is not None:
-            with suppress(KernelError):  # existing rules of the gate stay
-                self._gate.add_nat_rules_if_needed()
+        if self._gate is None:
+            return
+        try:
+            self._gate.add_nat_rules_if_needed()
+        except KernelError as error:
+            self._gate_error = f"the gate has no rules for the ports of containers: {error}"
+        else:
+            self._gate_error = ""
 
     def _query_neighbours(self, interface: str, target: IPAddress) -> None:
         """Ask the network who has `target`, from this machine's own address; do nothing if it has none. Some access points

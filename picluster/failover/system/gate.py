@@ -200,23 +200,24 @@ class Gate:
         except OSError as error:
             self._netlink.close()
             raise _explain_nftables_error(error) from error
-        self._has_nat_rules = self._can_add_nat_rules()
+        self._has_nat_rules = is_tracking_connections() and self._try_nat_rules() is None
 
     def cover(self, *addresses: FloatingAddress) -> None:
         """Block these addresses from now on, in one transaction; those that are covered already do not change. Raises
-        KernelError."""
+        KernelError; then the new ones do not count as covered."""
         new_addresses = [floating for floating in addresses if not self._is_covered(floating)]
-        self._covered.update((floating.name, floating) for floating in addresses)
+        covered = self._covered | {floating.name: floating for floating in addresses}
         for floating in new_addresses:
             self._until_ns.pop(floating.name, None)
+        if new_addresses:
+            self._recreate_tables(covered.values())
+        self._covered = covered
+        for floating in new_addresses:
             first, second = set_names_of(floating)
             self._renewals[floating.name] = prepare_renewal(floating, first), prepare_renewal(floating, second)
             self._resets[floating.name] = prepare_renewal(floating, first, second)
             self._closings[floating.name] = prepare_renewal(floating, first, second, start=TIME.pack(LAST_MOMENT - 1))
             self._closings[floating.name].fill(TIME.pack(LAST_MOMENT), self._encode_tick_timeout())
-            self._next_set[floating.name] = 1
-        if new_addresses:
-            self._recreate_tables(self._covered.values())
 
     def uncover(self, floating: FloatingAddress) -> None:
         """Remove the rules for this address, so that any program may use it. Raises KernelError."""
@@ -282,10 +283,17 @@ class Gate:
 
     def add_nat_rules_if_needed(self) -> None:
         """Add the rules for translated packets if another program has begun to translate addresses, as Docker does at its
-        start. Raises KernelError."""
-        if not self._has_nat_rules and self._can_add_nat_rules():
-            self._has_nat_rules = True
+        start. Raises KernelError; then the other rules stay, and the next call tries again."""
+        if self._has_nat_rules or not is_tracking_connections():
+            return
+        if error := self._try_nat_rules():
+            raise KernelError(f"nftables rejected them ({error.strerror}); they need the module nft_ct") from error
+        self._has_nat_rules = True
+        try:
             self._recreate_tables(self._covered.values())
+        except KernelError:
+            self._has_nat_rules = False
+            raise
 
     def restore(self) -> None:
         """Create the rules again if another program has changed them. Raises KernelError."""
@@ -361,10 +369,8 @@ class Gate:
     def _encode_tick_timeout(self) -> bytes:
         return TIME.pack(-(-self._tick_ns // NS_PER_MS))
 
-    def _can_add_nat_rules(self) -> bool:
-        """Return whether connections are tracked on this machine, and the kernel supports the gate's rules for them."""
-        if not is_tracking_connections():
-            return False
+    def _try_nat_rules(self) -> OSError | None:
+        """Return the kernel's error if it does not support the gate's rules for tracked connections."""
         tables = [new_table(NFPROTO_INET, TRIAL_TABLE)]
         tables += [
             new_set(NFPROTO_INET, TRIAL_TABLE, name, set_id, TIME.size)
@@ -377,9 +383,9 @@ class Gate:
                     *build_nat_rules(TRIAL_TABLE, [(TRIAL_ADDRESSES[0], match_outside_lease(TRIAL_ADDRESSES[0], 1))]),
                 )
             )
-        except OSError:
-            return False
-        return True
+        except OSError as error:
+            return error
+        return None
 
     def _is_covered(self, floating: FloatingAddress) -> bool:
         """Return whether the gate already has rules for this name with the same IP address and interface."""
@@ -419,7 +425,7 @@ class Gate:
         changes = self._build_table_changes(addresses, Moment.now() if now is None else now)
         try:
             self._netlink.commit(encode_batch(*changes))
-            self._next_set = dict.fromkeys(self._covered, 1)
+            self._next_set = {floating.name: 1 for floating in addresses}
             self._remember_rules(sum(map(is_rule, changes)))
         except OSError as error:
             raise _explain_nftables_error(error) from error

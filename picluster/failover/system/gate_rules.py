@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -64,7 +65,7 @@ class Renewal:
 
 def _find_offsets(data: bytearray, mark: bytes) -> tuple[int, ...]:
     """Return every offset at which `mark` occurs in the data."""
-    return tuple(offset for offset in range(len(data)) if data.startswith(mark, offset))
+    return tuple(match.start() for match in re.finditer(re.escape(mark), data))
 
 
 def families_of(floating: FloatingAddress) -> tuple[int, ...]:

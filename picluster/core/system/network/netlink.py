@@ -13,6 +13,7 @@ The kernel's errors are raised as the `OSError` of their number (`FileNotFoundEr
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import struct
@@ -40,6 +41,7 @@ NLMSG_DONE = 3
 NLMSGERR_ATTR_MSG = 1
 NLA_F_NESTED = 0x8000
 NLA_TYPE_MASK = 0x3FFF
+SO_SNDBUFFORCE = 32
 SO_RCVBUFFORCE = 33
 SOL_NETLINK = 270
 NETLINK_ADD_MEMBERSHIP = 1
@@ -215,14 +217,36 @@ class Netlink:
         The kernel has finished and answered when the send returns: the first message in the queue is an error or the
         acknowledgement. Raises the error; then nothing was changed.
         """
-        self._socket.send(batch)
-        answer = self._socket.recv(ANSWER_BYTES, MSG_DONTWAIT)
+        try:
+            self._socket.send(batch)
+        except OSError as too_long:
+            if too_long.errno != errno.EMSGSIZE:
+                raise
+            self._enlarge_send_buffer(len(batch))
+            self._socket.send(batch)
+        try:
+            answer = self._socket.recv(ANSWER_BYTES, MSG_DONTWAIT)
+        except OSError as overflow:
+            if overflow.errno != errno.ENOBUFS:
+                raise
+            # Each failed change has its own error. Only the later ones were dropped.
+            answer = self._socket.recv(ANSWER_BYTES, MSG_DONTWAIT)
         if answer.startswith(NO_ERROR, HEADER.size):
             return
         error = parse_netlink_error(next(split_messages(memoryview(answer))))
         if error is not None:
             self.receive_pending()
             raise error
+
+    def _enlarge_send_buffer(self, size_bytes: int) -> None:
+        """A transaction is one datagram, which has to fit into the buffer. The kernel doubles the size.
+
+        Only CAP_NET_ADMIN outside of any user namespace may exceed net.core.wmem_max, which is 212,992 bytes on a Pi.
+        """
+        try:
+            self._socket.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, size_bytes)
+        except PermissionError:
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, size_bytes)
 
     def receive_datagram(self) -> list[Message]:
         """Return the messages of one waiting datagram, or none. Raises OSError(ENOBUFS) if notifications were lost."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Iterable
+from functools import cache
 
 from picluster.core.system.network.netlink import (
     HEADER,
@@ -263,6 +264,7 @@ def is_rule(encoded_change: bytes) -> bool:
     return int(HEADER.unpack_from(encoded_change)[1]) == NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_NEWRULE
 
 
+@cache
 def load(offset: int, length: int, header: int = NFT_PAYLOAD_NETWORK_HEADER) -> bytes:
     """Encode an expression that loads bytes of a packet's header into the register: by default of ARP, IPv4 or IPv6, or else
     of another `header`, such as that of TCP."""
@@ -270,6 +272,7 @@ def load(offset: int, length: int, header: int = NFT_PAYLOAD_NETWORK_HEADER) -> 
     return _encode_expression("payload", *(encode_number(kind, value) for kind, value in enumerate(values, start=1)))
 
 
+@cache
 def load_meta(key: int) -> bytes:
     """Encode an expression that loads metadata of the packet into the register.
 
@@ -278,6 +281,7 @@ def load_meta(key: int) -> bytes:
     return _encode_expression("meta", encode_number(1, NFT_REG_1), encode_number(2, key))
 
 
+@cache
 def load_route_type() -> bytes:
     """Encode an expression that loads the type of the route to the packet's destination (RTN_LOCAL: this machine)."""
     return _encode_expression(
@@ -293,6 +297,7 @@ def load_socket_cgroup(level: int) -> bytes:
     )
 
 
+@cache
 def convert_to_network_order(size: int) -> bytes:
     """Encode an expression that converts the register's number of `size` bytes from the machine's byte order to big-endian,
     by which sets are sorted."""
@@ -325,6 +330,7 @@ def send_to_iptables_queue(queue_number: int) -> bytes:
     return _encode_expression("target", encode_string(1, "NFQUEUE"), encode_number(2, 3), encode_attribute(3, info))
 
 
+@cache
 def load_conntrack(key: int, *, direction: int | None = None) -> bytes:
     """Encode an expression that loads a property of the packet's tracked connection; some keys need a direction. The rule
     ends if the packet is not tracked."""
