@@ -30,7 +30,7 @@ class Run:
 
 @dataclass(frozen=True)
 class Overlap:
-    """A service's program was alive on these nodes at one instant."""
+    """A service's program was alive on these nodes at one instant, and paused on none of them."""
 
     service: str
     nodes: tuple[str, ...]

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from picluster.lab.booted.control_groups import list_group_pids
 from picluster.lab.booted.fresh_pis import FreshWorld
+from tests.household.activity import Activity, read_activity
 from tests.household.growth import amounts_of
 from tests.household.history import History, Overlap, Run, Space
 from tests.household.home import SERVICES
@@ -27,6 +28,9 @@ class Observer:
         self._halted: set[str] = set()
         self._open: dict[tuple[str, str], int] = {}
         """By service and node, the index of the run that continues."""
+        self._frozen: dict[int, Activity] = {}
+        """The processes that were frozen at the last look."""
+        self._paused: set[tuple[str, str]] = set()
 
     def nodes_of(self, service: str) -> list[str]:
         return [node for name, node in self._open if name == service]
@@ -45,18 +49,15 @@ class Observer:
 
     def look(self) -> None:
         """Note where the programs run, and wait until the next look is due."""
-        found = {
-            (BY_PROCESS[name], node): pid
-            for node, group in self._groups.items()
-            if node not in self._halted
-            for pid in sorted(list_group_pids(group), reverse=True)
-            if (name := _name_of(pid)) in BY_PROCESS and not _is_rehearsal(pid)
-        }
+        found: dict[tuple[str, str], list[int]] = {}
+        for node, group in self._groups.items():
+            for pid in () if node in self._halted else list_group_pids(group):
+                if (name := _name_of(pid)) in BY_PROCESS and not _is_rehearsal(pid):
+                    found.setdefault((BY_PROCESS[name], node), []).append(pid)
         now_s, runs, continuing = self._now(), self._history.runs, {}
+        active = self._find_active(found)
         for service in SERVICES:
-            # Processes that are still alive after all were found have existed at the same instant.
-            alive = [node for (name, node), pid in found.items() if name == service and _name_of(pid)]
-            if len(nodes := tuple(node for node in alive if node not in self._halted)) > 1:
+            if len(nodes := tuple(node for name, node in active if name == service and node not in self._halted)) > 1:
                 self._history.overlaps.append(Overlap(service, nodes, now_s))
         for service, node in self._open.keys() - found.keys():
             self._log(f"{service} has ended on {node}")
@@ -70,6 +71,24 @@ class Observer:
                 self._log(f"{key[0]} runs on {key[1]}")
         self._open = continuing
         time.sleep(EVERY_S)
+
+    def _find_active(self, found: dict[tuple[str, str], list[int]]) -> list[tuple[str, str]]:
+        """The copies with a process that is neither frozen nor killed, or that has acted although it was frozen.
+
+        Processes that are still alive after all were found have existed at the same instant.
+        """
+        active, frozen, paused = [], {}, set()
+        for (service, node), pids in found.items():
+            alive = {pid: now for pid in pids if (now := read_activity(pid, self._groups[node]))}
+            frozen |= {pid: now for pid, now in alive.items() if now.is_frozen}
+            if any(not now.is_frozen or now.has_acted_since(self._frozen.get(pid, now)) for pid, now in alive.items()):
+                active.append((service, node))
+            elif alive:
+                paused.add((service, node))
+        for service, node in paused - self._paused:
+            self._log(f"{service} is paused on {node}")
+        self._frozen, self._paused = frozen, paused
+        return active
 
     def count_amounts(self) -> None:
         for node in self._groups:

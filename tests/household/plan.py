@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from random import Random
 
 SERVICES = ("folder", "home-assistant", "mosquitto", "postgres")
+APPS = ("home-assistant", "postgres")
+"""The services that run in containers."""
 ROLES = ("holder", "successor", "third")
 OUTAGES = ("power", "power-all", "cable", "freeze", "kill-agent", "stop-agent", "kill-executor", "stop-executor")
 BROKEN_UPDATES = ("broken-image", "hanging-image", "rewriting-image")
@@ -48,8 +50,11 @@ Round = tuple[Step, ...]
 
 
 def seeded_rounds(seed: int) -> Iterator[Round]:
-    """Without end. A round has up to two burdens, and then an outage, a command of the owner, or both. Now and
-    then a card wears out instead, or the app gets a new version."""
+    """Without end. The first round pulls the cable of an app's holder, which pauses the app while another Pi takes over.
+
+    A later round has up to two burdens, and then an outage, a command of the owner, or both. Now and then a card wears out
+    instead, or the app gets a new version."""
+    yield (Step("cable", Random(f"{seed} cable").choice(APPS), "holder"),)
     random, wear, app = Random(seed), Random(f"{seed} wear"), Random(f"{seed} app")
     while True:
         if app.random() < 0.15:

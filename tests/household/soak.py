@@ -55,7 +55,7 @@ class Soak:
             print(format_note(*note), flush=True)
 
     def play(self, rounds: Iterable[Round], length_s: float = float("inf")) -> History:
-        """No round begins after `length_s`, or after the cluster has failed to recover even with the owner's help."""
+        """Only the first round may begin after `length_s`. None begins if the cluster fails to recover even with help."""
         requests = {name: partial(self._write, name) for name in SERVICES}
         requests["dns"] = partial(clients.resolve, DNS, SITE)
         requests["front-door"] = partial(clients.request, WEB, 80, "GET", "/ok", headers={"Host": SITE})
@@ -74,7 +74,7 @@ class Soak:
         # A first fault may cost what was written within `keep`, and the clients need the accounts that were just made.
         yield from pause(self._warm_up_s)
         for number, steps in enumerate(rounds, start=1):
-            if not healthy or self.now() > length_s:
+            if not healthy or (number > 1 and self.now() > length_s):
                 return
             self.log(f"── round {number}: {format_round(steps)}")
             reporter, start_s = self._reports(), self.now()

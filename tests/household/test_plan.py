@@ -15,6 +15,11 @@ def test_a_seed_fixes_the_rounds():
     assert rounds(1) == rounds(1) != rounds(2)
 
 
+def test_every_run_begins_with_the_cable_of_an_apps_holder():
+    first_rounds = {format_round(rounds(seed, 1)[0]) for seed in range(50)}
+    assert first_rounds == {"cable:home-assistant:holder", "cable:postgres:holder"}
+
+
 def test_every_kind_is_played():
     assert {step.kind for steps in rounds(1) for step in steps} == set(KINDS)
 
