@@ -33,7 +33,13 @@ from picluster.core.system.files import replace_file
 from picluster.discovery.commands.network_scan import NetworkScan, RawScan
 from picluster.discovery.scan.changes import Change, MachineChangeKind, MachineTracker
 from picluster.discovery.scan.duplicates import describe_contradictions
-from picluster.discovery.scan.matching import DiscoveredMachine, Offer, classify_hosts, find_missing_board_settings
+from picluster.discovery.scan.matching import (
+    DiscoveredMachine,
+    Offer,
+    classify_hosts,
+    drop_floating_addresses,
+    find_missing_board_settings,
+)
 from picluster.discovery.scan.mdns_diagnosis import diagnose_mdns
 from picluster.discovery.scan.next_commands import suggest_next_commands
 from picluster.discovery.scan.text import ScanResult, describe_machine_change, machine_as_json
@@ -109,12 +115,13 @@ def find_optional_inventory(named_path: Path | None) -> Path | None:
 def evaluate_scan(scan: RawScan, inventory: Inventory | None, path: Path | None) -> ScanResult:
     """Match a scan with the inventory, and return all that is shown: machines, next commands, warnings, and values that the
     inventory lacks."""
-    machines, other_names = classify_hosts(scan.hosts, inventory)
+    hosts = drop_floating_addresses(scan.hosts, inventory)
+    machines, other_names = classify_hosts(hosts, inventory)
     scan_result = evaluate_machines(machines, inventory, path)
     return replace(
         scan_result,
         others=other_names,
-        hindrances=(*scan.failure, *diagnose_mdns(scan.ears, scan.hosts, scan.open_doors, NAME)),
+        hindrances=(*scan.failure, *diagnose_mdns(scan.ears, hosts, scan.open_doors, NAME)),
         offers=find_missing_board_settings(machines, inventory) if inventory is not None else (),
     )
 

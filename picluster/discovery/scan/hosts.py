@@ -96,8 +96,9 @@ def find_affiliation(host: Host, cluster: str) -> Affiliation:
 def merge_into_hosts(services: Iterable[MdnsService], neighbours: Sequence[Neighbour]) -> tuple[Host, ...]:
     """Merge mDNS services and the neighbour table into one entry for each machine, sorted by name. A machine that only the
     neighbour table has is included if it is a Pi."""
+    records = list(_drop_shared_addresses(list(filter(None, map(_parse_service, services)))))
     hosts: list[Host] = []
-    for host in _drop_shared_addresses(list(filter(None, map(_parse_service, services)))):
+    for host in records:
         merged = host
         for other in [earlier for earlier in hosts if _is_same_machine(earlier, host)]:
             hosts.remove(other)
@@ -105,12 +106,12 @@ def merge_into_hosts(services: Iterable[MdnsService], neighbours: Sequence[Neigh
         hosts.append(merged)
     macs = {str(neighbour.address): neighbour.mac for neighbour in neighbours}
     hosts = [replace(host, mac=host.mac or _find_mac(macs, host.addresses)) for host in hosts]
-    # A second address of a known machine, such as a floating one, has the same MAC.
-    known_identifiers = {identifier for host in hosts for identifier in (*host.addresses, host.mac)}
-    unannounced = [
-        neighbour for neighbour in neighbours if known_identifiers.isdisjoint((str(neighbour.address), neighbour.mac))
-    ]
-    silent_hosts = (Host(addresses=(str(neighbour.address),), mac=neighbour.mac) for neighbour in unannounced)
+    # A further address of a machine, such as a floating one, has one of its MACs. With cable and Wi-Fi it has two.
+    known_macs = {mac for record in records for mac in (record.mac, *map(macs.get, record.addresses))}
+    silent_hosts = (
+        Host(addresses=tuple(address for address in macs if macs[address] == mac), mac=mac)
+        for mac in set(macs.values()) - known_macs
+    )
     hosts += [host for host in silent_hosts if is_pi(host)]
     return tuple(sorted(hosts, key=lambda host: (not host.name, host.name, host.addresses)))
 

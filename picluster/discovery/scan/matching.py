@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
@@ -81,6 +82,19 @@ def _matches_by(sign: Sign, host: Host, node: Node) -> bool:
             return host.name == node.name
 
 
+def drop_floating_addresses(hosts: Iterable[Host], inventory: Inventory | None) -> tuple[Host, ...]:
+    """Return the hosts without what only the neighbour table has of floating addresses.
+
+    A holder may answer for one with a MAC that nothing else reveals, such as that of its Wi-Fi.
+    """
+    floating = {str(one.address) for one in inventory.configuration.addresses} if inventory is not None else set()
+    remaining = (
+        host if host.announced else replace(host, addresses=tuple(one for one in host.addresses if one not in floating))
+        for host in hosts
+    )
+    return tuple(host for host in remaining if host.announced or host.addresses)
+
+
 def classify_hosts(
     hosts: Iterable[Host], inventory: Inventory | None
 ) -> tuple[tuple[DiscoveredMachine, ...], tuple[str, ...]]:
@@ -88,7 +102,7 @@ def classify_hosts(
     machines."""
     machines: list[DiscoveredMachine] = []
     other_names: list[str] = []
-    for host in hosts:
+    for host in drop_floating_addresses(hosts, inventory):
         node_match = match_host_to_node(host, inventory) if inventory is not None else None
         if is_pi(host) or host.agent is not None or node_match is not None:
             machines.append(

@@ -18,7 +18,7 @@ from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import is_ethernet
 from picluster.core.model.snapshot import NodeState
 from picluster.discovery.scan.duplicates import describe_contradictions
-from picluster.discovery.scan.matching import classify_hosts
+from picluster.discovery.scan.matching import classify_hosts, drop_floating_addresses
 from picluster.discovery.scan.mdns_diagnosis import diagnose_mdns
 from picluster.monitoring.doctor.evidence import FIREWALLS, UFW, Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, choose_best_snapshot, for_each_node, good, unknown, warning
@@ -173,7 +173,7 @@ def check_mdns(evidence: Evidence) -> Iterator[Finding]:
     if network.failure:
         yield from (unknown(reason) for reason in network.failure)
         return
-    obstacles = [*diagnose_mdns(network.ears, network.hosts, network.open_doors)]
+    obstacles = diagnose_mdns(network.ears, drop_floating_addresses(network.hosts, evidence.inventory), network.open_doors)
     fix = "See `picluster docs discovery`, Pitfalls. Nodes with an address in the inventory do not need mDNS"
     yield from (warning(observation, fix) for observation in obstacles)
     discovered_agents = {host.agent.node for host in network.hosts if host.agent is not None}

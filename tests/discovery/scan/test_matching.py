@@ -4,16 +4,23 @@ from __future__ import annotations
 
 import ipaddress
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
 from picluster.controller.setup.proposal import select_fresh_pis
 from picluster.core.model.inventory import Inventory, Role
-from picluster.core.model.local_network import MdnsService, Neighbour
+from picluster.core.model.local_network import Echo, MdnsReception, MdnsService, Neighbour
+from picluster.discovery.commands.discover import evaluate_scan
+from picluster.discovery.commands.network_scan import RawScan
 from picluster.discovery.fresh_card import FreshCard
 from picluster.discovery.records import Announcement
 from picluster.discovery.scan.hosts import Affiliation, is_pi, merge_into_hosts
 from picluster.discovery.scan.matching import Sign, classify_hosts, find_missing_board_settings
+from picluster.inventory import load
+from picluster.monitoring.doctor.evidence import Evidence, Network
+from picluster.monitoring.doctor.findings import Verdict
+from picluster.monitoring.doctor.network_checks import check_mdns
 from tests.discovery.scan.scene import INVENTORY, agent, card, found_of, heard, workstation
 
 SERIAL_3 = b"\x17serial=10000000ABCDEF03"
@@ -152,3 +159,42 @@ def test_nobody_elses_machine_is_written_down() -> None:
 def test_a_card_of_any_cluster_is_no_fresh_pi_for_a_new_one() -> None:
     services = [card("pi4", "192.168.1.24", FreshCard("home", "pi4")), heard("raspberrypi", "192.168.1.31")]
     assert [host.name for host in select_fresh_pis(merge_into_hosts(services, ()))] == ["raspberrypi"]
+
+
+CABLE, WIFI = "dc:a6:32:00:00:01", "dc:a6:32:00:01:01"
+FLOATING = load('[cluster]\nname = "home"\n[nodes.pi1]\n[addresses.web]\naddress = "192.168.1.200"\n', "home.toml")
+
+
+def neighbours_of(macs):
+    return tuple(Neighbour(ipaddress.IPv4Address(f"192.168.1.{number}"), mac) for number, mac in macs.items())
+
+
+@pytest.mark.parametrize("inventory", [FLOATING, None], ids=["inventory", "no inventory"])
+@pytest.mark.parametrize("announced", [(), (CABLE,), (WIFI,), (CABLE, WIFI), (WIFI, CABLE)])
+def test_a_pi_with_cable_and_wifi_is_one_machine_whichever_mac_answers(announced, inventory):
+    """Linux answers ARP for any of its addresses on both interfaces."""
+    addresses = ("192.168.1.21", "192.168.1.121")
+    services = [replace(workstation("pi1", "", mac), addresses=addresses) for mac in announced]
+    services.append(replace(heard("pi1", ""), addresses=addresses))
+    for macs in product((CABLE, WIFI), repeat=3):
+        if inventory or macs[2] in (*announced, *macs[:2]):
+            table = neighbours_of(dict(zip((21, 121, 200), macs, strict=True)))
+            assert [one.host.addresses for one in found_of(*services, neighbours=table, inventory=inventory)] == [addresses]
+
+
+@pytest.mark.parametrize(
+    ("inventory", "addresses"), [(FLOATING, ["192.168.1.21"]), (None, ["192.168.1.200", "192.168.1.21"])]
+)
+def test_a_holder_that_announces_nothing_is_one_machine(inventory, addresses):
+    [found] = found_of(neighbours=neighbours_of({200: CABLE, 21: CABLE}), inventory=inventory)
+    assert list(found.host.addresses) == addresses
+
+
+def test_a_floating_address_is_not_said_to_lack_mdns():
+    hosts = merge_into_hosts([workstation("pi1", "192.168.1.21", CABLE)], neighbours_of({200: WIFI}))
+    ears = (MdnsReception("eth0", Echo.HEARD),)
+    scan = RawScan(hosts, ears, frozenset({"192.168.1.200"}))
+    assert evaluate_scan(scan, None, None).hindrances
+    assert not evaluate_scan(scan, FLOATING, None).hindrances
+    evidence = Evidence(patients=[], inventory=FLOATING, network=Network(hosts, ears, scan.open_doors, ()))
+    assert [finding.verdict for finding in check_mdns(evidence)] == [Verdict.GOOD]
