@@ -59,11 +59,16 @@ def test_the_words_of_exec(line, meaning):
         ("", "--lines=50"),
         ("-f --tail 5", "--lines=5 --follow"),
         ("--tail all", "--lines=all"),
-        ("--since 2026-01-01T00:00:00Z", "--lines=all --since=@1767225600"),
     ],
 )
 def test_the_options_of_logs(line, options):
     assert StreamLog(("A=b",), parse_line("logs", line.split())[1]).command().endswith(f"{options} A=b")
+
+
+def test_logs_since_a_time_have_no_limit():
+    command = StreamLog(("A=b",), parse_line("logs", ["--since", "2026-01-01T00:00:00Z"])[1]).command()
+    assert "--lines=all --since=@" in command
+    assert "1767225600" in command
 
 
 @pytest.mark.parametrize("line", ["exec nwes sh", "logs -f --tail 3 nwes", "up nwes", "up -d home nwes"])

@@ -14,6 +14,7 @@ Exit code 0: all nodes were read; 1: only some; 2: none.
 from __future__ import annotations
 
 import json
+import shlex
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -26,7 +27,7 @@ from picluster.core.console.time_arguments import TIME_EXAMPLES, count, parse_pa
 from picluster.core.model.inventory import Node
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.files import read_inventory
-from picluster.monitoring.commands.logs import JournalStream
+from picluster.monitoring.commands.logs import JournalStream, format_since_option
 from picluster.monitoring.history.event_filter import EventFilter
 from picluster.monitoring.history.events import (
     HISTORY,
@@ -39,6 +40,7 @@ from picluster.monitoring.history.events import (
     format_local_time,
     parse_event_record,
 )
+from picluster.monitoring.history.node_clock import PRINT_CLOCK, NodeClock, parse_node_clock
 from picluster.monitoring.history.takeovers import Takeovers, drop_duplicate_takeovers
 from picluster.provision.commands.chosen_nodes import LimitOption, select_nodes
 from picluster.provision.commands.console import QuietWatcher
@@ -46,6 +48,7 @@ from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.run_command import combine_exit_codes
+from picluster.provision.settings import describe_time_span
 
 LINES_READ_PER_EVENT = 10
 """How many lines of a node's journal are read for each line shown: many repeat other nodes' reports."""
@@ -85,24 +88,23 @@ def run(options: EventsOptions) -> int:
 
 
 class StreamEvents(JournalStream):
-    """Print a node's stored events, and then those in its journal."""
+    """Print a node's clock, its stored events, and then those in its journal."""
 
     most: int | None
     since: datetime | None
     follow: bool
 
     def command(self) -> str:
-        """Return the shell command that prints the node's stored events and then those in its journal."""
         history = HISTORY
         journal = f"{JOURNAL} --no-tail"
         if self.most is not None:
             history = f"{HISTORY} | tail -n {LINES_READ_PER_EVENT * self.most}"
             journal = f"{JOURNAL} --lines={self.most if self.follow else LINES_READ_PER_EVENT * self.most}"
         if self.since is not None:
-            journal += f" --since=@{self.since.timestamp():.0f}"
+            journal += f" {format_since_option(self.since)}"
         if self.follow:
             journal += " --follow"
-        return f"{history}; {journal}"
+        return shlex.join(["sh", "-c", f"{PRINT_CLOCK}; {history}; exec {journal}"])
 
 
 class EventPrinter(QuietWatcher):
@@ -131,21 +133,35 @@ class EventPrinter(QuietWatcher):
         self._first_us: dict[str, int] = {}
         """The time of each node's first event."""
         self._missed: Counter[str] = Counter()
+        self._clocks: dict[str, NodeClock] = {}
 
     def handle_progress(self, progress: Progress) -> None:
-        """Queue the event in a node's line of output, unless it is a duplicate or too old; print a node's failure. For each
-        node, this also records the time of its earliest event, and adds up the events that it has missed."""
+        """Queue the event in a node's line of output. Print a node's failure, or that its clock is wrong."""
         super().handle_progress(progress)
         if progress.kind is ProgressKind.FAILED:
             show_message(f"{progress.node}: {progress.text}")
-        elif (
-            progress.kind is ProgressKind.OUTPUT and (record := parse_event_record(progress.node, progress.text)) is not None
-        ):
-            self._first_us[record.by] = min(record.at_us, self._first_us.get(record.by, record.at_us))
-            is_in_period = self._since_us is None or record.at_us >= self._since_us
-            if self._duplicate_filter.is_new(record) and is_in_period:
-                self._missed[record.by] += record.missed
-                self._sorter.add_record(record, time.monotonic())
+        elif progress.kind is ProgressKind.OUTPUT:
+            if record := parse_event_record(progress.node, progress.text):
+                self._queue(record)
+            elif clock := parse_node_clock(progress.text, time.time()):
+                self._clocks[progress.node] = clock
+                if clock.error_s:
+                    error = f"{describe_time_span(clock.error_s)} {'ahead of' if clock.error_s > 0 else 'behind'}"
+                    show_message(
+                        f"{progress.node}: its clock is {error} this machine's. Times since its last boot are corrected; "
+                        "see picluster doctor"
+                    )
+
+    def _queue(self, record: EventRecord) -> None:
+        """Queue the event at its true time, unless it is a duplicate or too old. Note what the node lacks before it."""
+        if not self._duplicate_filter.is_new(record):
+            return
+        if clock := self._clocks.get(record.by):
+            record = clock.correct(record)
+        self._first_us[record.by] = min(record.at_us, self._first_us.get(record.by, record.at_us))
+        if self._since_us is None or record.at_us >= self._since_us:
+            self._missed[record.by] += record.missed
+            self._sorter.add_record(record, time.monotonic())
 
     def tick(self) -> None:
         """Print the queued events that have waited long enough to be put in order, if new events are being followed."""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import shlex
+import time
 from collections.abc import Sequence
+from datetime import datetime
 from pathlib import Path
 
 from picluster.core.console.time_arguments import LogOptions
@@ -30,6 +32,13 @@ class JournalStream(CommandRequest[int]):
         return reply.code
 
 
+def format_since_option(since: datetime) -> str:
+    """Return journalctl's option for `sh`. On a node whose clock is behind, the time is earlier by as much."""
+    since_s = round(since.timestamp())
+    by_node = f"$(date +%s) - {round(time.time()) - since_s}"
+    return f"--since=@$(({by_node} < {since_s} ? {by_node} : {since_s}))"
+
+
 class StreamLog(JournalStream):
     """Print the lines with these matches of journalctl(1). They have no host name, since each is shown with its node."""
 
@@ -51,10 +60,11 @@ class StreamLog(JournalStream):
             "--output=short-precise",
             f"--lines={lines}",
         ]
-        if since:
-            arguments.append(f"--since=@{since.timestamp():.0f}")
         if self.selection.follow:
             arguments.append("--follow")
+        if since:
+            line = f"exec {shlex.join(arguments)} {format_since_option(since)} {shlex.join(self.matches)}"
+            return shlex.join(["sh", "-c", line])
         return shlex.join([*arguments, *self.matches])
 
 

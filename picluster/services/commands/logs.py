@@ -11,6 +11,7 @@ See docs/guides/logs.md.
 from __future__ import annotations
 
 import platform
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -172,7 +173,7 @@ def _build_query(units: Sequence[str], selection: LogOptions) -> Query:
         lines = DEFAULT_LOG_LINES
     since_s = selection.since.timestamp() if selection.since else 0.0
     count = lines if isinstance(lines, int) else -1
-    return Query(LOGS, units, count, since_s, with_managers=selection.all, follows=selection.follow)
+    return Query(LOGS, units, count, since_s, with_managers=selection.all, follows=selection.follow, asked_s=time.time())
 
 
 def _show_note(text: str) -> None:

@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
+import subprocess
+import time
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
 from picluster.agent.journal import format_event_line
+from picluster.cli.command_line import parse_line
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.monitoring.commands.events import EventPrinter, StreamEvents
+from picluster.monitoring.commands.logs import StreamLog
 from picluster.provision.nodes.progress import Progress, ProgressKind
+from picluster.provision.nodes.requests import CommandRequest
 from tests.controller.shells import nodes_of
 from tests.patience import until
 
@@ -67,7 +75,63 @@ def test_what_is_missing_of_the_time_that_was_asked_for_is_told(capsys: pytest.C
     assert missed == "pi2: 3 events could not be stored, as there were too many"
 
 
-def test_of_a_time_everything_is_asked_for() -> None:
-    since = datetime.fromtimestamp(1_700_000_000.4, UTC)
-    assert StreamEvents(50, None, follow=False).command().endswith(" --lines=500")
-    assert StreamEvents(None, since, follow=True).command().endswith(" --no-tail --since=@1700000000 --follow")
+def test_more_lines_are_asked_for_than_are_shown(tmp_path: Path) -> None:
+    assert "--lines=500" in run_on_node(tmp_path, StreamEvents(50, None, follow=False), 0)
+
+
+DAYS_S = 3 * 86_400
+BOOT = Path("/proc/sys/kernel/random/boot_id")
+
+
+def run_on_node(tmp_path: Path, request: CommandRequest[int], error_s: int) -> list[str]:
+    """Run the request with a clock that is off by `error_s`, and a journalctl that prints its arguments."""
+    programs = {"date": f'exec {shutil.which("date")} -d "{error_s} seconds" "$@"', "journalctl": 'printf "%s\\n" "$@"'}
+    for name, line in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{line}\n")
+        (tmp_path / name).chmod(0o755)
+    path = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    return subprocess.check_output(["sh", "-c", request.command()], env=path, text=True).splitlines()
+
+
+@pytest.mark.parametrize("error_s", [0, -DAYS_S, DAYS_S])
+@pytest.mark.parametrize("verb", ["events", "logs"])
+def test_a_journal_is_asked_for_the_time_that_its_clock_showed(tmp_path: Path, verb: str, error_s: int) -> None:
+    options = parse_line(verb, ["--since", "10m", "-f"])[1]
+    request = StreamEvents(None, options.since, follow=True) if verb == "events" else StreamLog(("A=b c",), options)
+    arguments = run_on_node(tmp_path, request, error_s)
+    [since_s] = (int(word.removeprefix("--since=@")) for word in arguments if word.startswith("--since"))
+    assert -2 <= since_s - options.since.timestamp() - min(error_s, 0) <= (30 if error_s < 0 else 1)
+    assert {"--follow", "--no-tail" if verb == "events" else "A=b c"} <= set(arguments)
+
+
+@pytest.mark.parametrize(
+    ("then_s", "now_s", "note"),
+    [(0, 0, ""), (-DAYS_S, 0, ""), (-DAYS_S, -DAYS_S, "3 days behind"), (DAYS_S, DAYS_S, "3 days ahead of")],
+    ids=["right", "set since", "behind", "ahead"],
+)
+def test_events_are_shown_at_their_true_time_whatever_the_clock(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], then_s: int, now_s: int, note: str
+) -> None:
+    since = datetime.fromtimestamp(time.time() - 600, UTC)
+    reporter = EventPrinter(nodes_of("pi1"), None, follow=False, as_json=True, since=since)
+    for line in run_on_node(tmp_path, StreamEvents(None, since, follow=False), now_s):
+        reporter.handle_progress(Progress("pi1", ProgressKind.OUTPUT, line))
+    start_s, uptime_s, boot = time.time(), time.clock_gettime(time.CLOCK_BOOTTIME), BOOT.read_text().strip().replace("-", "")
+    for text, ago_s, error_s, in_boot in (
+        ("last boot", DAYS_S, 0, "0"),
+        ("old", 900, then_s, boot),
+        ("new", 60, then_s, boot),
+    ):
+        fields = {
+            "__REALTIME_TIMESTAMP": round((start_s - ago_s + error_s) * 1e6),
+            "__MONOTONIC_TIMESTAMP": round((uptime_s - ago_s) * 1e6),
+            "_BOOT_ID": in_boot,
+            "MESSAGE": format_event_line(Event(EventKind.TOOK, Severity.INFO, text)),
+        }
+        for source in ({"v": 1}, {}):
+            reporter.handle_progress(Progress("pi1", ProgressKind.OUTPUT, json.dumps(fields | source)))
+    reporter.end()
+    told = capsys.readouterr()
+    [event] = map(json.loads, told.out.splitlines())
+    assert (event["text"], datetime.fromisoformat(event["at"]).timestamp()) == ("new", pytest.approx(start_s - 60, abs=30))
+    assert f"pi1: its clock is {note} this machine's" in told.err if note else not told.err

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import time
 from datetime import UTC, datetime
 
 import pytest
@@ -153,3 +154,16 @@ def test_a_line_without_an_end_keeps_its_place_and_each_entry_reaches_the_contro
     read = list(LogFile(file, "app").read_entries())
     assert [entry.text for entry in read] == [text for _, text, _ in entries]
     assert list(parse_entries(entry.format() for entry in read)) == read
+
+
+@pytest.mark.parametrize(("behind_s", "texts"), [(0, ["new"]), (3 * 86_400, ["new"]), (-3 * 86_400, ["old", "new"])])
+def test_a_clock_that_is_wrong_hides_no_recent_line(script, file, behind_s, texts):
+    now_s = time.time()
+    file.write_text(format_entry(now_s - 900, "old") + format_entry(now_s - 60, "new"))
+    script.stand_in("journalctl")
+    programs = script.root / "opt/picluster/bin"
+    (programs / "python3").symlink_to(os.path.realpath(sys.executable))
+    query = Query(str(file.parent), ["container-app.service"], since_s=now_s + behind_s - 600, asked_s=now_s + behind_s)
+    command = ["/bin/sh", "-c", format_reader_command(query)]
+    output = subprocess.check_output(command, env={**os.environ, "PATH": str(programs)}, text=True)
+    assert [line.split()[-1] for line in output.splitlines() if line[0] != "#"] == texts

@@ -72,6 +72,8 @@ class Query(NamedTuple):
     """Whether the lines of systemd and Podman about a container are included."""
     with_timers: bool = True
     follows: bool = False
+    asked_s: float = 0.0
+    """The controller's time. On a node whose clock is behind that, `since_s` is earlier by as much."""
 
 
 class LogFile:
@@ -265,6 +267,7 @@ def read_lines(query: Query) -> Iterator[list[str]]:
     While it follows the logs, an empty batch means that nothing has happened.
     """
     began_s = time.time()
+    query = query._replace(since_s=max(0.0, query.since_s - max(0.0, query.asked_s - began_s)))
     since_s = began_s - time.monotonic() if query.only_this_boot else query.since_s
     names = filter(None, map(find_container, query.units))
     files = [LogFile(Path(query.folder, f"{name}.log"), name, with_timers=query.with_timers) for name in names]
