@@ -106,3 +106,17 @@ def test_a_float_of_0_7_0_leads_back_to_the_owners_file():
         f"boot; has {OLD}/24; ls /etc/systemd/network /var/lib/picluster | grep '[.]'",
     )
     assert said.split() == ["10-own.network"]
+
+
+@pytest.mark.parametrize("foreign", ["192.168.1.250/24", "192.168.1.250/32"])
+def test_an_address_that_another_program_holds_is_not_written_to_the_card(foreign):
+    """keepalived adds its address as `ip` does, and may give it to another machine at any time."""
+    hold = f"ip address replace {foreign} dev eth0"
+    said = run_on_pi(
+        f"echo Address=192.168.7.2/24 >>{OWN}; networkctl reload; has {OLD}/24 192.168.7.2/24",
+        f"{hold}; program try {OLD} {NEW}; program keep; cat {COPY}",
+        f"echo LLDP=no >>{COPY}; {hold}; program drop; cat {COPY}",
+        f"echo LLDP=yes >>{COPY}; {hold}; program share; program return; program keep; cat {COPY}",
+    )
+    assert "192.168.1.250" not in said
+    assert said.count("Address=192.168.7.2/24") == 3

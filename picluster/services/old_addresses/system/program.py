@@ -73,19 +73,22 @@ def _list_main_addresses(preferred: str = "") -> list[dict[str, Any]]:
 
 
 def _read_present_settings(own: dict[str, Any], old: str, new: str) -> AddressChange:
-    """Describe a change from the settings that give the address `own` to this Pi."""
+    """Describe a change from the settings that give the address `own` to this Pi.
+
+    An address that these settings lack belongs to another program, such as keepalived, and is left out.
+    """
     addresses = [address for address in _list_addresses() if address["link"] == own["link"]]
-    others = (one for one in addresses if one["local"] not in (own["local"], old, new) and not one.get("dynamic"))
+    others = [_format_address(one) for one in addresses if one["local"] not in (own["local"], old, new)]
     gateways = [route.get("gateway", "") for route in _ask_ip("route", "show", "default", "dev", own["link"])]
-    other_addresses = tuple(map(_format_address, others))
-    change = AddressChange(own["link"], old, new, own["prefixlen"], "".join(gateways[:1]), other_addresses)
+    change = AddressChange(own["link"], old, new, own["prefixlen"], "".join(gateways[:1]))
     for name, manager in MANAGERS.items():
         planned: AddressChange | None = manager.read_settings(replace(change, manager=name))
         if planned:
+            fixed = set(manager.list_fixed_addresses(planned))
             # An agent removes the old address while that floats.
-            if set(manager.list_fixed_addresses(planned)) - {*map(_format_address, addresses), f"{old}/32"}:
+            if fixed - {*map(_format_address, addresses), f"{old}/32"}:
                 raise ProvisionError(NOT_IN_FORCE)
-            return planned
+            return replace(planned, other_addresses=tuple(address for address in others if address in fixed))
     raise ProvisionError(f"neither NetworkManager nor systemd-networkd configures its {change.interface}")
 
 
