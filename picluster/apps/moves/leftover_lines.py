@@ -9,7 +9,9 @@ import enum
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
+from picluster.apps.moves.command_wrappers import count_wrapping_words
 from picluster.apps.moves.crontabs import LOG_REDIRECTION, OWN_SCRIPT, HostFile
 from picluster.apps.moves.projects import MOVED_NETWORK, OldContainer, OldProject
 from picluster.apps.moves.shell_lines import CRONTAB_KINDS, UNKNOWN, ShellCommand, ShellLine, list_shell_lines
@@ -20,6 +22,8 @@ from picluster.core.texts.amounts import join_with_and
 COMMENTED = re.compile(rf"(?m)^(?P<indent>[ \t]*)(?P<stand_in>: |false |)# {MOVED_NETWORK} (?P<apps>[\w.,-]+): ")
 """Only 0.7.0 has commented out lines of scripts, with a command in their place."""
 STOPS_AT_ERRORS = re.compile(r"(?m)^(?:#!\S+|\s*set)(?: +[-\w]+)* +(?:-[a-zA-Z]*e[a-zA-Z]*|errexit)\b")
+MACHINE_OPTIONS = ("-H", "--host", "-c", "--context", "--config")
+"""Before its verb, these may lead Docker to another machine. `_separate_options` files them all under `--host`."""
 OPTIONS_WITH_VALUES = (
     *("-f", "--file", "-p", "--project-name", "--project-directory", "--env-file", "--profile", "--progress", "--ansi"),
     *("-e", "--env", "-u", "--user", "-w", "--workdir", "--name", "--entrypoint"),
@@ -47,7 +51,7 @@ class LeftoverLine:
     apps: tuple[str, ...]
     quote: str
     is_certain: bool
-    """Otherwise a shell fills in which containers are meant."""
+    """Otherwise a shell fills in which containers are meant, or they may be those of another machine."""
     can_be_commented: bool
     """Whether it is a line of a crontab that does nothing else. The rest of a script may depend on any of its lines."""
 
@@ -79,6 +83,7 @@ class _Call:
     harm: Harm | None = None
     containers: Collection[str] | None = ()
     """Their IDs, or None if they are not known."""
+    may_be_remote: bool = False
 
 
 def list_called_scripts(files: Iterable[HostFile]) -> dict[str, str]:
@@ -104,9 +109,9 @@ def find_leftover_lines(
         harmful = [call for call in calls if call.harm and (call.containers is None or owners.keys() & call.containers)]
         if not harmful:
             continue
-        certain = [call for call in harmful if call.containers is not None]
+        certain = [call for call in harmful if call.containers is not None and not call.may_be_remote]
         harm = next(harm for harm in Harm if any(call.harm is harm for call in certain or harmful))
-        named = {owners[one] for call in certain for one in call.containers or () if one in owners}
+        named = {owners[one] for call in certain or harmful for one in call.containers or () if one in owners}
         quotes = (f"{command.operator} {call.quote}" for command, call in zip(line.commands, calls, strict=True))
         quote = " ".join(" ".join([line.schedule, *quotes]).split())
         can_be_commented = line.file.kind in CRONTAB_KINDS and _does_nothing_else(line.commands, calls, owners.keys())
@@ -153,7 +158,7 @@ def _does_nothing_else(commands: Sequence[ShellCommand], calls: Sequence[_Call],
     has_failed = False
     is_piped = False
     for command, call in zip(commands, calls, strict=True):
-        if call.harm is not Harm.USES_OLD_FILES and set(call.containers or ()) - set(moved):
+        if call.may_be_remote or (call.harm is not Harm.USES_OLD_FILES and set(call.containers or ()) - set(moved)):
             return False
         is_of_moved = call.harm is not Harm.USES_OLD_FILES and call.containers and set(call.containers) <= set(moved)
         # The last command of a pipe does not fail.
@@ -177,12 +182,15 @@ def _read_call(commands: Sequence[ShellCommand], apps: Mapping[str, OldProject],
     position = next((index for index, name in enumerate(names) if name in ("docker", "docker-compose")), None)
     if command.program in ("cd", "sleep"):
         return _Call(" ".join(command.texts))
-    if position is None or command.program in (*TALKING_PROGRAMS, *COPYING_PROGRAMS):
-        paths = dict(_list_old_paths(command, apps))
+    if position is None or command.wrapped_program in (*TALKING_PROGRAMS, *COPYING_PROGRAMS):
+        is_remote = command.wrapped_program == "ssh"
+        paths = {} if is_remote else dict(_list_old_paths(command, apps))
         quote = " ".join([command.texts[0], *"…" * bool(command.texts[1:]), *paths.values()][: 3 if paths else 2])
-        return _Call(quote + redirections, Harm.USES_OLD_FILES if paths else None, paths.keys())
+        return _Call(
+            quote + redirections, Harm.USES_OLD_FILES if paths else None, paths.keys(), is_remote and position is not None
+        )
     call = _read_docker_call(command, position, projects, _writes_file(commands))
-    return _Call(call.quote + redirections, call.harm, call.containers)
+    return replace(call, quote=call.quote + redirections)
 
 
 def _read_docker_call(command: ShellCommand, position: int, projects: Sequence[OldProject], writes_file: bool) -> _Call:
@@ -204,7 +212,11 @@ def _read_docker_call(command: ShellCommand, position: int, projects: Sequence[O
     else:
         containers = [found for project in projects for name in operands if (found := project.find_container(name))]
     harm = Harm.OVERWRITES if verb == "exec" and writes_file else HARMS.get(verb)
-    return _Call(quote, harm, None if containers is None else [container.id for container in containers])
+    names_machine = "--host" in options
+    may_be_remote = command.may_be_remote or names_machine or count_wrapping_words(command.words) != position
+    if names_machine:  # its address may have a password
+        quote = " ".join(["docker …", *["compose"] * is_compose, verb if verb.isalpha() else ""])
+    return _Call(quote, harm, None if containers is None else [container.id for container in containers], may_be_remote)
 
 
 def _separate_options(words: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
@@ -218,6 +230,8 @@ def _separate_options(words: Sequence[str]) -> tuple[dict[str, list[str]], list[
         is_flag = name == "-f" and bool({"rm", "prune"} & set(operands))
         if not word.startswith("-"):
             operands.append(word)
+        elif not operands and (name in MACHINE_OPTIONS or word[:2] in MACHINE_OPTIONS):
+            options["--host"] = [next(rest, "") if word in MACHINE_OPTIONS else word]
         elif (name in OPTIONS_WITH_VALUES or re.fullmatch("-[itdT]+[euw]", name)) and not is_flag:
             options.setdefault(name, []).append(value if has_value else next(rest, ""))
         if operands[-2:-1] == ["exec"]:
@@ -241,7 +255,8 @@ def _find_compose_containers(
 def _writes_file(commands: Sequence[ShellCommand]) -> bool:
     """Return whether the output of the first command goes to another program, or replaces a file that is no log."""
     redirections = (f"{operator} {path}" for operator, path in commands[0].redirections if operator in (">", "1>", "&>"))
-    is_piped = bool(commands[1:]) and commands[1].operator == "|" and commands[1].program not in TALKING_PROGRAMS
+    reader = commands[1].program if commands[1:] and commands[1].operator == "|" else None
+    is_piped = reader == "ssh" or (reader is not None and reader not in TALKING_PROGRAMS)
     return is_piped or any(not LOG_REDIRECTION.fullmatch(redirection) for redirection in redirections)
 
 

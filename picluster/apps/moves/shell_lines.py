@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from picluster.apps.moves.command_wrappers import DOCKER_VARIABLE, count_wrapping_words, runs_text_here
 from picluster.apps.moves.crontabs import HostFile, parse_crontab
 from picluster.core.frozen import frozen_dataclass
 
@@ -41,6 +42,13 @@ class ShellCommand:
     words: list[str] = field(default_factory=list)
     """Its words as the program gets them."""
     redirections: list[tuple[str, str]] = field(default_factory=list)
+    may_be_remote: bool = False
+    """Whether a variable, or the command that runs it, may send it to another machine."""
+
+    @property
+    def wrapped_program(self) -> str:
+        """The program that wrappers such as `sudo` and `timeout` lead to, or else `program`."""
+        return "".join(map(posixpath.basename, self.words[count_wrapping_words(self.words) :][:1]))
 
     @property
     def program(self) -> str:
@@ -86,7 +94,9 @@ def _list_script_lines(file: HostFile) -> Iterator[ShellLine]:
 def _list_cron_lines(file: HostFile) -> Iterator[ShellLine]:
     for line in parse_crontab(file):
         before_input = re.split(r"(?<!\\)%", line.command)[0].replace("\\%", "%")
-        yield ShellLine(file, line.number, line.schedule, _Shell(file, file.home or UNKNOWN).split(before_input))
+        shell = _Shell(file, file.home or UNKNOWN)
+        shell.may_be_remote = any(map(DOCKER_VARIABLE.match, file.text.split("\n")[: line.number]))
+        yield ShellLine(file, line.number, line.schedule, shell.split(before_input))
 
 
 class _Shell:
@@ -96,6 +106,8 @@ class _Shell:
         self._own_folder = shlex.quote(posixpath.dirname(file.name))
         self._folder = folder
         self._variables = {"HOME": file.home, "~": file.home} if file.home else {}
+        self.may_be_remote = False
+        """Whether a variable has been set that chooses Docker's machine."""
 
     def forget_folder(self) -> None:
         """Call this where a block ends that may have changed it."""
@@ -105,6 +117,8 @@ class _Shell:
         commands = []
         for index, command in enumerate(_group_tokens(text)):
             is_conditional = index > 0 or text[:1].isspace()
+            self.may_be_remote |= any(DOCKER_VARIABLE.match(word.lstrip("'\"")) for word in command.texts)
+            command.may_be_remote = self.may_be_remote
             while command.texts and (command.texts[0] in KEYWORDS or ASSIGNMENT.fullmatch(command.texts[0])):
                 if assignment := ASSIGNMENT.fullmatch(command.texts.pop(0)):
                     self._assign(assignment[1], " ".join(self._expand(assignment[2])), is_conditional=is_conditional)
@@ -117,8 +131,11 @@ class _Shell:
                 self._folder = command.locate(command.words[-1]) if command.words[1:] else UNKNOWN
             if command.program == "for" and command.words[1:]:
                 self._variables.pop(command.words[1], None)
-            if "-c" in command.words[:-1] and "docker" not in command.texts and "docker" in command.texts[-1]:
+            has_text = "-c" in command.words[:-1] and "docker" not in command.texts and "docker" in command.texts[-1]
+            if has_text and command.wrapped_program != "ssh":
                 inner = self.split(command.texts[-1][1:-1])  # as in sh -c, su -c and flock -c
+                for one in inner:
+                    one.may_be_remote |= not runs_text_here(command.words)
                 commands += inner
                 if inner:
                     inner[0].operator = command.operator

@@ -35,6 +35,33 @@ STARTS quote            cd cloud && docker compose up -d && cd ../stays && docke
 OVERWRITES quote        docker exec cloud-app-1 dump | gzip >c.gz && restic backup /srv/other
 OVERWRITES comment      docker exec -ie PGPASSWORD=sesame cloud-app-1 dump <<< sesame > /backup/db.sql
 - -                     ssh nas docker restart cloud-app-1
+- -                     timeout 60 ssh otherpi docker restart cloud-app-1
+- -                     sudo -u pi /usr/bin/ssh otherpi docker restart cloud-app-1
+- -                     ssh -c aes128-ctr nas 'docker restart cloud-app-1'
+- -                     ssh nas sh -c 'docker restart cloud-app-1'
+- -                     nice ssh nas tar czf a.tgz /home/pi/cloud/data
+STARTS comment          /usr/bin/timeout -k 5 1m nice -n 19 sudo -u pi env TZ=UTC docker restart cloud-app-1
+STARTS comment          docker compose -p cloud run app sh -c sesame
+OVERWRITES comment      docker exec cloud-app-1 dump | ssh nas 'cat >db.sql'
+STARTS maybe            docker -H tcp://a:sesame@nas restart cloud-app-1
+STARTS comment          su pi -c 'docker restart cloud-app-1'
+STARTS comment          flock -w 5 /run/a bash -c 'timeout 60 docker restart cloud-app-1'
+STARTS maybe            pct exec 101 -- docker restart cloud-app-1
+STARTS maybe            timeout 60 on-host nas docker restart cloud-app-1
+STARTS maybe            flock /run/a lxc exec box -- sh -c 'docker restart cloud-app-1'
+STARTS maybe            sudo -h nas docker restart cloud-app-1
+STARTS maybe            $ON_NAS docker restart cloud-app-1
+STARTS maybe            docker -H ssh://nas restart cloud-app-1
+STARTS maybe            docker -Htcp://nas restart cloud-app-1
+STARTS maybe            docker --host=ssh://nas compose -p cloud restart
+STARTS maybe            docker --context nas restart cloud-app-1
+STARTS maybe            docker -c nas restart cloud-app-1
+STARTS maybe            docker-compose -H nas -p cloud up -d
+STARTS maybe            DOCKER_HOST=ssh://nas docker restart cloud-app-1
+STARTS maybe            env DOCKER_CONTEXT=nas docker restart cloud-app-1
+STARTS maybe            export DOCKER_HOST=ssh://nas; docker restart cloud-app-1
+STARTS quote            docker restart cloud-app-1 && docker -H nas restart cloud-app-1
+STARTS quote            docker restart cloud-app-1 && timeout 60 ssh nas docker restart cloud-app-1
 STARTS quote            docker start cloud-app-1; backup-all --key sesame
 STARTS maybe            for d in /home/pi/*; do cd $d && docker compose up -d; done
 STARTS maybe            docker start 'cloud
@@ -82,6 +109,12 @@ def test_a_line_is_quoted_without_its_secrets(row):
 )
 def test_the_owner_recognises_a_quote(command, quote):
     assert find("system", f"@reboot root {command}")[1][0].quote == f"@reboot {quote}"
+
+
+@pytest.mark.parametrize("variable", ["DOCKER_HOST=ssh://nas", ' DOCKER_CONTEXT = "nas"'])
+def test_a_variable_of_the_crontab_may_send_its_later_lines_to_another_machine(variable):
+    line = "@daily docker restart cloud-app-1\n"
+    assert [one.can_be_commented for one in find("user", f"{line}{variable}\n{line}")[1]] == [True, False]
 
 
 SCRIPT = """#!/bin/sh
