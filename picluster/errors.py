@@ -7,6 +7,8 @@ PiclusterError
 ├── PinError          (also OSError)         lamps or a button of this board cannot be used
 ├── ControlError      (also ConnectionError) no agent answers on the control socket, or it refused the request
 ├── AccessError       (also ConnectionError) a node cannot be reached over SSH, or refuses the login or sudo
+│   ├── LoginError                           it responds, but the login fails
+│   ├── NotStartedError                      a command did not start there; SudoError if sudo is the cause
 │   └── TrustError                           its host key differs from the known one, or is not known yet
 ├── ProvisionError    (also RuntimeError)    provisioning a node failed; the message names the step
 ├── PowerError        (also RuntimeError)    a power device did not switch, or does not report whether it did
@@ -82,6 +84,18 @@ class AccessError(PiclusterError, ConnectionError):
 
 class OfflineError(AccessError):
     """A node cannot be reached because this machine has no network."""
+
+
+class LoginError(AccessError):
+    """The login was refused, or needs an answer that nobody gives. The node may well be running."""
+
+
+class NotStartedError(AccessError):
+    """A command did not start on the node. After any other AccessError, it may have run."""
+
+
+class SudoError(NotStartedError):
+    """The node is running and has accepted the login, but sudo is missing, refuses, or does not get its password."""
 
 
 class TrustError(AccessError):

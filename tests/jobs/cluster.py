@@ -77,11 +77,11 @@ class Cluster:
 
 
 @contextmanager
-def cluster(place, size=3):
+def cluster(place, size=3, more=""):
     private, public = make_key_pair("controller")
     names = [f"pi{number}" for number in range(1, size + 1)]
     with ExitStack() as ends:
-        servers = {name: ends.enter_context(running(f"{public}\n")) for name in names}
+        servers = {name: ends.enter_context(running(f"{public}\n", more=more)) for name in names}
         for server in servers.values():
             programs = server.place / "bin"
             disk = server.place / "disk"

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
+import select
 import signal
 import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import IO, Any, NamedTuple, NoReturn
 
 if sys.platform == "linux":
@@ -129,6 +131,40 @@ def replace_process(command: Sequence[str]) -> NoReturn:
         sys.exit(run_interactively(command))
     else:
         os.execvp(command[0], list(command))  # noqa: S606  the caller names it
+
+
+def relay_output(command: Sequence[str], convert: Callable[[Iterable[bytes]], Iterable[bytes]]) -> int:
+    """Run a program with this process's input and errors, print its output through `convert`, and return its exit code.
+
+    As far as possible, the program stands in for this process: it gets its signals, and ends when nobody reads. Raises
+    OSError if it cannot be started, or if the output cannot be written.
+    """
+    sys.stdout.flush()
+    with subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=0) as process:
+        assert process.stdout is not None
+
+        def pass_on(number: int, _frame: object) -> None:
+            process.send_signal(signal.SIGTERM if sys.platform == "win32" else number)
+
+        for number in (signal.SIGINT, *END_SIGNALS):
+            if signal.getsignal(number) is not signal.SIG_IGN:
+                signal.signal(number, pass_on)
+        try:
+            for piece in convert(iter(partial(process.stdout.read, CHUNK_BYTES), b"")):
+                _write_all(sys.stdout.fileno(), piece)
+        except OSError:
+            process.terminate()
+            raise
+    return process.returncode if process.returncode >= 0 else 128 - process.returncode
+
+
+def _write_all(descriptor: int, data: bytes) -> None:
+    """OpenSSH makes its standard error non-blocking, which after `2>&1` affects this program's output too."""
+    while data:
+        try:
+            data = data[os.write(descriptor, data) :]
+        except BlockingIOError:
+            select.select([], [descriptor], [])
 
 
 def kill_tree(process: subprocess.Popen[Any]) -> None:

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.login_shell import MARK, mark_line
 from picluster.core.model.vitals import JOB_FILES
 from picluster.core.portable.processes import start, wait_for_exit
 from picluster.jobs.remote import command
@@ -119,7 +120,7 @@ class Connection:
         """
         self._ssh_errors = tempfile.TemporaryFile()  # noqa: SIM115  closed with this object
         self._process = start(
-            [*ssh_command, command(programs, addresses, JOB_FILES)],
+            [*ssh_command, mark_line(command(programs, addresses, JOB_FILES))],
             fed=True,
             errors=self._ssh_errors,
             apart=True,
@@ -210,6 +211,9 @@ class Connection:
         """Handle the node's messages until the connection ends, then mark it as lost and wake all waiting attempts."""
         try:
             with open(self._output.fileno(), "rb", closefd=False) as stream:
+                for line in stream:  # the login shell's greeting
+                    if line.endswith(MARK):
+                        break
                 while True:
                     self._handle_message(*receive_message(stream))
         except EOFError as error:

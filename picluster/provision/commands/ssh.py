@@ -8,11 +8,12 @@ The users, ports and jump hosts in ~/.ssh/config apply, as for all picluster com
 
 from __future__ import annotations
 
-import shlex
+import sys
 
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, remainder, word
-from picluster.core.portable.processes import replace_process
+from picluster.core.login_shell import join_words, mark_line, skip_greeting
+from picluster.core.portable.processes import relay_output, replace_process
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import locate_ssh_target, open_inventory, select_nodes
 from picluster.provision.commands.console import QuietWatcher
@@ -28,16 +29,19 @@ class SshOptions(InventoryOption):
 
 
 def run(options: SshOptions) -> int:
-    """Hand this process over to OpenSSH's client, which opens a shell on the node or runs the given command."""
+    """Open a shell on the node with OpenSSH's client, or run the given command. A file or pipe gets only its output."""
     path, inventory = open_inventory(options.inventory)
     [node] = select_nodes(inventory, (options.node,))
     connector = NodeConnector(inventory, open_secrets(path), Prompts(QuietWatcher([node])))
     target = locate_ssh_target(inventory, node, connector.configuration)
     arguments = build_openssh_command(target, connector.credentials.key_file, connector.trust, connector.configuration)
     command = options.command
-    if command:
-        arguments.append(command[0] if len(command) == 1 else shlex.join(command))
-    replace_process(arguments)
+    if not command:
+        replace_process(arguments)
+    line = command[0] if len(command) == 1 else join_words(command)
+    if sys.stdout.isatty():
+        replace_process([*arguments, line])
+    return relay_output([arguments[0], "-T", *arguments[1:], mark_line(line)], skip_greeting)
 
 
 COMMAND = Command(SshOptions, run, only_looks=True)

@@ -15,7 +15,8 @@ from contextlib import suppress
 
 import paramiko
 
-from picluster.errors import AccessError
+from picluster.core.login_shell import GreetingFilter, mark_line
+from picluster.errors import AccessError, NotStartedError, SudoError
 from picluster.provision.ssh.login import MOST_PASSWORDS, Credentials, Password
 
 CHUNK_BYTES = 65_536
@@ -53,10 +54,11 @@ class SshCommand:
     SSHException and OSError."""
 
     def __init__(self, channel: paramiko.Channel, line: str) -> None:
-        """Start the shell line on the channel."""
+        """Start the shell line on the channel. What the login shell prints before it is dropped from both outputs."""
         self._channel = channel
         self._arrived = _OutputSignal(channel).arrived
-        channel.exec_command(line)
+        channel.exec_command(mark_line(line, errors_too=True))
+        self._greetings = GreetingFilter(), GreetingFilter()
         self._errors = bytearray()
 
     def read_outputs(self, deadline_s: float | None = None) -> Iterator[tuple[bytes, bytes]]:
@@ -68,16 +70,22 @@ class SshCommand:
             is_closed = self._channel.eof_received or self._channel.closed  # read before the data: nothing comes after it
             output = self._channel.recv(CHUNK_BYTES) if self._channel.recv_ready() else b""
             errors = self._channel.recv_stderr(CHUNK_BYTES) if self._channel.recv_stderr_ready() else b""
-            self._errors = (self._errors + errors)[-TAIL_BYTES:]
             if output or errors:
-                yield output, errors
+                yield from self._record_outputs(self._greetings[0].feed(output), self._greetings[1].feed(errors))
             elif is_closed:
+                yield from self._record_outputs(self._greetings[0].take_unmarked(), self._greetings[1].take_unmarked())
                 if not self._channel.eof_received:
                     raise EOFError
                 return
             else:
                 self._arrived.wait(_seconds_until(deadline_s))
         raise CommandTimeoutError
+
+    def _record_outputs(self, output: bytes, errors: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Keep the end of the errors, and yield the pair unless it is empty."""
+        self._errors = (self._errors + errors)[-TAIL_BYTES:]
+        if output or errors:
+            yield output, errors
 
     def write(self, data: bytes) -> None:
         """Write to the command's standard input, and wait until it reads. If the command ends meanwhile, that shows when its
@@ -145,19 +153,27 @@ class Sudo:
 
     def answer_prompts(self, errors: bytes, write: Callable[[bytes], None]) -> bool:
         """Look for sudo's prompt in new error output, and `write` a password for it. Returns whether there was a prompt.
-        Raises AccessError after too many wrong passwords, or if the user gives none. A prompt may arrive in pieces. The user
+        Raises SudoError after too many wrong passwords, or if the user gives none. A prompt may arrive in pieces. The user
         is asked when no untried password is known."""
         self._error_output += errors
         has_prompt = self._prompt.encode() in self._error_output
         while self._prompt.encode() in self._error_output:
             self._error_output = self._error_output.partition(self._prompt.encode())[2]
             if len(self._tried_passwords) == MOST_PASSWORDS:
-                raise AccessError(self.wrong_password_message)
-            self._tried_passwords.append(
-                self._credentials.get_password(f"{self._account_label}, for sudo", self._tried_passwords)
-            )
+                raise SudoError(self.wrong_password_message)
+            self._tried_passwords.append(self._get_password())
             write(self._tried_passwords[-1].reveal().encode() + b"\n")
         return has_prompt
+
+    def _get_password(self) -> Password:
+        try:
+            return self._credentials.get_password(f"{self._account_label}, for sudo", self._tried_passwords)
+        except AccessError as error:
+            reason = str(error).partition(":")[0]  # the rest repeats the question
+            raise SudoError(
+                f"sudo needs the password of {self._account_label}, but {reason}. Run this in a terminal. "
+                "For scripts, set sudo_password = false in [access] and run picluster up"
+            ) from error
 
     def record_success(self) -> None:
         """Record that sudo has accepted the last password, if it asked for one, and that this node needs a password."""
@@ -184,7 +200,7 @@ def wait_for_start(
     """Wait until the command has started, and answer sudo's password prompts meanwhile.
 
     It has started when its standard output and standard error contain their `markers`, one of which may be empty. Returns
-    what follows each marker. Raises AccessError if the command does not start.
+    what follows each marker. Raises NotStartedError if the command does not start.
     """
     outputs = (b"", b"")
     deadline_s = time.monotonic() + timeout_s
@@ -192,11 +208,11 @@ def wait_for_start(
         try:
             piece = next(command.read_outputs(deadline_s), None)
         except CommandTimeoutError as error:
-            raise AccessError(
+            raise NotStartedError(
                 f"the command did not start within {timeout_s:g} s: {command.error_tail or 'no output'}"
             ) from error
         if piece is None:
-            raise AccessError(_explain_failed_start(command, sudo))
+            raise (SudoError if sudo else NotStartedError)(_explain_failed_start(command, sudo))
         outputs = outputs[0] + piece[0], outputs[1] + piece[1]
         if sudo and sudo.answer_prompts(piece[1], command.write):
             deadline_s = time.monotonic() + timeout_s  # the user may have typed a password

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import logging
 import secrets
-import shlex
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -20,7 +19,8 @@ from typing import Any
 
 import paramiko
 
-from picluster.errors import AccessError, TrustError
+from picluster.core.login_shell import join_words
+from picluster.errors import AccessError, LoginError, NotStartedError, TrustError
 from picluster.provision.remote import COMMAND
 from picluster.provision.ssh.command import TAIL_BYTES, CommandTimeoutError, SshCommand, Sudo, wait_for_start
 from picluster.provision.ssh.connect import OpenLogin, RouteConnector, UnreachableError
@@ -55,20 +55,30 @@ def connect(
     addresses from `search` are tried, whose failures are not reported.
 
     Raises AccessError, in bounded time except for questions to the user. It is the subclass TrustError if no address works
-    and one has a host key that is not the node's.
+    and one has a host key that is not the node's, and LoginError if the login is refused.
     """
     connector = RouteConnector(credentials, trust, configuration, patience)
+
+    def log_in(route: Route) -> SshShell:
+        try:
+            login = connector.log_in_to_node(target.node, route)
+        except AccessError as error:
+            if type(error) is not AccessError:  # it names its cause already
+                raise
+            raise LoginError(str(error)) from error
+        return SshShell(target.node, route, login, credentials, patience)
+
     failures: list[AccessError] = []
     for route in configuration.find_routes(target):
         try:
-            return SshShell(target.node, route, connector.log_in_to_node(target.node, route), credentials, patience)
+            return log_in(route)
         except RefusedError:
             raise
         except (TrustError, UnreachableError) as error:
             failures.append(error)
     for route in configuration.find_routes(replace(target, hosts=hosts)) if (hosts := search()) else ():
         try:
-            return SshShell(target.node, route, connector.log_in_to_node(target.node, route), credentials, patience)
+            return log_in(route)
         except RefusedError:
             raise
         except (TrustError, UnreachableError):
@@ -165,12 +175,12 @@ class SshShell:
     def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
         """Run a shell command without input. `emit` receives each line of both outputs as it arrives. Returns the exit code,
         255 after a signal. Raises AccessError if the connection is lost, sudo refuses, or the command times out; the time
-        that the user takes for a password does not count.
+        that the user takes for a password does not count. It is a NotStartedError if the command is not known to have begun.
 
         With `root`, the command runs through sudo unless the login is root's, and the user may be asked for a password.
         """
         timeout_message = f"it took longer than {timeout_s} s: {command}"
-        with self._translate_errors(timeout_message):
+        with self._translate_errors(timeout_message, NotStartedError):
             if root and self._route.user != ROOT:
                 process, early_output = self._start_with_sudo(command)
             else:
@@ -278,7 +288,7 @@ class SshShell:
         if self._program is None or not self._program.is_running:
             with self._translate_errors():
                 sudo = self._prepare_sudo() if self._route.user != ROOT else None
-                command = self._start_command(shlex.join([*(sudo.command_prefix if sudo else ()), *COMMAND]))
+                command = self._start_command(join_words([*(sudo.command_prefix if sudo else ()), *COMMAND]))
                 early_output, _ = self._wait_for_start(command, sudo, (READY, b""))
                 self._program = NodeProgram(command, early_output)
         return self._program
@@ -298,7 +308,7 @@ class SshShell:
         sudo = self._prepare_sudo()
         marker = f"PICLUSTER-BEGINS-{secrets.token_hex(8)}:"
         script = f"printf {marker}; printf {marker} >&2{'' if has_input else '; exec </dev/null'}\n{command}"
-        process = self._start_command(shlex.join([*sudo.command_prefix, "sh", "-c", script]))
+        process = self._start_command(join_words([*sudo.command_prefix, "sh", "-c", script]))
         return process, self._wait_for_start(process, sudo, (marker.encode(), marker.encode()))
 
     def _wait_for_start(self, command: SshCommand, sudo: Sudo | None, markers: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
@@ -339,16 +349,16 @@ class SshShell:
         return Sudo(self._route.user, self._node, self._credentials)
 
     @contextmanager
-    def _translate_errors(self, timeout_message: str = "") -> Iterator[None]:
+    def _translate_errors(self, timeout_message: str = "", kind: type[AccessError] = AccessError) -> Iterator[None]:
         """Turn connection errors and timeouts in the block into an AccessError with a message for the user."""
         try:
             yield
         except AccessError:
             raise
         except CommandTimeoutError as error:
-            raise AccessError(timeout_message) from error
+            raise kind(timeout_message) from error
         except (paramiko.SSHException, EOFError, OSError) as error:
-            raise AccessError(describe_session_failure(self._route, self._login.transport, error, self._timeouts)) from error
+            raise kind(describe_session_failure(self._route, self._login.transport, error, self._timeouts)) from error
 
 
 def _decode_line(line: bytes) -> str:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 
 from picluster.agent.commands.node_inventory import NODE_INVENTORY, is_on_node
 from picluster.core.console.command import Command
 from picluster.core.console.options import flag, option, repeated, words
+from picluster.core.login_shell import join_words, mark_command, skip_greeting
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
-from picluster.core.portable.processes import capture, replace_process
+from picluster.core.portable.processes import capture, relay_output, replace_process
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import locate_ssh_target, open_inventory
 from picluster.provision.commands.console import QuietWatcher
@@ -43,7 +43,7 @@ class ExecOptions(ServiceArgument):
 
 
 def run(options: ExecOptions) -> int:
-    """Run `picluster exec`: replace this process by the command, on this node or over SSH on the node with the container."""
+    """Run `picluster exec`: run the command on this node or over SSH on the node with the container."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     if without_value := [pair for pair in options.env if "=" not in pair]:
         raise PiclusterError(f"-e {without_value[0]} has no value. Use -e {without_value[0]}=VALUE")
@@ -68,8 +68,9 @@ def run(options: ExecOptions) -> int:
     with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
         node = find_running_nodes(session, service)[0]
     program, *ssh_options = build_node_ssh_command(inventory, open_secrets(path), node)
-    terminal_options = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
-    replace_process([program, *terminal_options, *ssh_options, shlex.join(as_root)])
+    if at_terminal:
+        replace_process([program, "-t", "-o", "LogLevel=ERROR", *ssh_options, join_words(as_root)])
+    return relay_output([program, "-T", *ssh_options, mark_command(as_root)], skip_greeting)
 
 
 def _require_local_container(service: Service) -> None:

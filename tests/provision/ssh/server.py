@@ -11,6 +11,7 @@ from typing import Self
 import paramiko
 from paramiko.common import AUTH_FAILED, AUTH_PARTIALLY_SUCCESSFUL, AUTH_SUCCESSFUL, cMSG_DISCONNECT
 
+from picluster.core.login_shell import MARK, mark_line
 from picluster.provision.trust.host_key import HostKey
 
 BY_APPLICATION = 11
@@ -72,7 +73,7 @@ class _Doorman(paramiko.ServerInterface):
 def _echo(channel: paramiko.Channel, command: bytes) -> None:
     while channel.recv(1_024):
         pass  # its input ends once the client has heard that the command was begun
-    channel.sendall(command + b"\n")
+    channel.sendall(MARK + command.removeprefix(mark_line("", errors_too=True).encode()) + b"\n")
     channel.send_exit_status(0)
     channel.close()
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import json
 import re
-import shlex
 import shutil
 import sys
 import tarfile
@@ -13,9 +12,11 @@ import tempfile
 import threading
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import IO, Any
 
 from picluster.apps.moves.projects import OldProject, list_local_volume_names, parse_docker_projects
+from picluster.core.login_shell import mark_command, skip_greeting
 from picluster.core.portable.processes import ProgramResult, capture, start
 from picluster.errors import PiclusterError
 
@@ -117,9 +118,9 @@ class DockerHost:
                 target=_write_and_close, args=(process.stdin, self._password * (not as_login) + fed), daemon=True
             ).start()
             process.stdin = None  # only that thread closes it: a script may end without reading its input
+            chunks = iter(partial(process.stdout.read, PIECE_BYTES), b"")
             try:
-                while chunk := process.stdout.read(PIECE_BYTES):
-                    yield chunk
+                yield from skip_greeting(chunks) if self._ssh else chunks
             except BaseException:
                 process.kill()
                 raise
@@ -196,7 +197,7 @@ class DockerHost:
         """Return the local command that runs a script on the host: through SSH if it is remote, and sudo unless
         `as_login`."""
         command = [*(() if as_login else self._sudo), *build_script_command(script, arguments)]
-        return [*self._ssh, shlex.join(command)] if self._ssh else command
+        return [*self._ssh, mark_command(command)] if self._ssh else command
 
 
 def _write_and_close(pipe: IO[bytes], content: bytes) -> None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 import threading
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from picluster.apps.moves.system.docker_host import DockerHost, build_script_command
+from picluster.core.login_shell import join_words
 from picluster.errors import AccessError, PiclusterError
 from picluster.provision.ssh.shell import OpenCommand, SshShell
 
@@ -45,9 +45,9 @@ class NodeHost(DockerHost):
     def _start_script(self, script: str, arguments: Sequence[str], *, as_login: bool) -> Iterator[OpenCommand]:
         """Start a script over SSH, as root or with `as_login` as the apps' owner. Yield the running command, and then close
         it."""
-        command_line = shlex.join(build_script_command(script, arguments))
+        command_line = join_words(build_script_command(script, arguments))
         if as_login and self._other_user:
-            command_line = shlex.join(["sudo", "-H", "-u", self._other_user, "sh", "-c", f"cd && exec {command_line}"])
+            command_line = join_words(["sudo", "-H", "-u", self._other_user, "sh", "-c", f"cd && exec {command_line}"])
         try:
             command = self._get_shell().open(command_line, root=not as_login or bool(self._other_user))
         except AccessError as error:

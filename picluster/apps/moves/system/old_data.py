@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 import shutil
 from collections.abc import Generator, Sequence
 from contextlib import suppress
+from functools import partial
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.login_shell import mark_command, skip_greeting
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.processes import ProgramResult, capture, start
 from picluster.errors import PiclusterError, UseUnknownError
@@ -86,12 +87,12 @@ class OldMachine:
         """
         self._refuse_if_running(projects)
         if any(path.startswith("~") for path in (self._folder, *paths)):
-            self._home = capture(self._build_command('printf %s "$HOME"'), None).output
+            self._home = self._run_script('printf %s "$HOME"').output
         expanded_paths = [self._expand_home(path) for path in paths]
-        attempt = capture(self._build_command(MEASURE_PATHS, self._expand_home(self._folder), *expanded_paths), None)
+        attempt = self._run_script(MEASURE_PATHS, self._expand_home(self._folder), *expanded_paths)
         if attempt.code == NOT_ALLOWED:
             self._use_sudo()
-            attempt = capture(self._build_command(MEASURE_PATHS, self._expand_home(self._folder), *expanded_paths), None)
+            attempt = self._run_script(MEASURE_PATHS, self._expand_home(self._folder), *expanded_paths)
         lines = attempt.output.split()[-len(paths) :]
         if attempt.code or len(lines) != len(paths):
             fix = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
@@ -115,8 +116,8 @@ class OldMachine:
         command = self._build_command(PACK, self._expand_home(self._folder), path)
         with start(command, errors=False) as process:
             assert process.stdout is not None
-            while chunk := process.stdout.read(PIECE_BYTES):
-                yield chunk
+            chunks = iter(partial(process.stdout.read, PIECE_BYTES), b"")
+            yield from skip_greeting(chunks) if self._ssh else chunks
         if process.returncode:
             raise PiclusterError(
                 f"{path} on {self._name} could not be read completely: tar exited with {process.returncode}"
@@ -124,14 +125,12 @@ class OldMachine:
 
     def _refuse_if_running(self, projects: Sequence[str]) -> None:
         """Raise PiclusterError if one of these Compose projects runs, and UseUnknownError if Docker does not tell."""
-        first_attempt = (
-            capture(self._build_command(CHECK_STOPPED, "", *projects), None) if projects else ProgramResult(0, "", "")
-        )
+        first_attempt = self._run_script(CHECK_STOPPED, "", *projects) if projects else ProgramResult(0, "", "")
         last_attempt = first_attempt
         if last_attempt.code == USE_UNKNOWN:
             self._use_sudo()
             with suppress(OSError):  # there is no sudo
-                last_attempt = capture(self._build_command(CHECK_STOPPED, "installed", *projects), None)
+                last_attempt = self._run_script(CHECK_STOPPED, "installed", *projects)
             self._sudo = ()
         if last_attempt.code == IN_USE:
             raise PiclusterError(
@@ -152,7 +151,11 @@ class OldMachine:
         """Return the path with a leading `~` replaced by the home folder on the old machine."""
         return self._home + path[1:] if path == "~" or path.startswith("~/") else path
 
+    def _run_script(self, script: str, *arguments: str) -> ProgramResult:
+        result = capture(self._build_command(script, *arguments), None)
+        return result._replace(output=b"".join(skip_greeting([result.output.encode()])).decode()) if self._ssh else result
+
     def _build_command(self, script: str, *arguments: str) -> list[str]:
         """Return the local command that runs a script on the old machine, through SSH and sudo where these are in use."""
         command = [*self._sudo, "sh", "-c", script, "-", *arguments]
-        return [*self._ssh, shlex.join(command)] if self._ssh else command
+        return [*self._ssh, mark_command(command)] if self._ssh else command
