@@ -23,6 +23,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
+from picluster.provision.nodes.root_access import require_root
 from picluster.services.orders.control import change_service_state
 
 COPY_S = 600.0
@@ -45,6 +46,8 @@ def stop_and_copy_before_shutdown(cluster: Cluster, leaving_nodes: Collection[st
     stopped_services: list[str] = []
     try:
         if services and not is_majority(remaining_voters, configuration.voters):
+            hosts = set[str]().union(*_find_hosts(cluster, inventory.node_names, services).values())
+            require_root(cluster.pool, (node for node in inventory.nodes if node.name in hosts))  # they may not be leaving
             hosts = stop_running_services(cluster, inventory.node_names, services, stopped_services)
             volumes = [volume for service in services if service.name in stopped_services for volume in service.volumes]
             await_copies(cluster.pool, (node for node in inventory.nodes if node.name in hosts), volumes)
@@ -68,18 +71,21 @@ def stop_running_services(
     Each name is appended to `stopped` before the attempt. Nothing is stopped if no agent answers. Raises PiclusterError if a
     service does not stop.
     """
-    try:
-        nodes_by_service = {
-            view.name: {*view.active_on} & {*nodes} for view in agents.fetch_snapshot().services if not view.stopped
-        }
-    except ControlError:
-        return set()  # without agents no service runs
-    running = [service.name for service in services if nodes_by_service.get(service.name)]
-    for name in reversed(running):
+    hosts = _find_hosts(agents, nodes, services)
+    for name in reversed(hosts):
         stopped.append(name)
         if change_service_state(agents, "stop", name).active_on:
             raise ProvisionError(f"{name} did not stop. See picluster services logs {name}")
-    return {node for name in running for node in nodes_by_service[name]}
+    return set[str]().union(*hosts.values())
+
+
+def _find_hosts(agents: Agents, nodes: Collection[str], services: Sequence[Service]) -> dict[str, set[str]]:
+    """Return those of the nodes on which each running service is active, in the order of `services`."""
+    try:
+        hosts = {view.name: {*view.active_on} & {*nodes} for view in agents.fetch_snapshot().services if not view.stopped}
+    except ControlError:
+        return {}  # without agents no service runs
+    return {service.name: hosts[service.name] for service in services if hosts.get(service.name)}
 
 
 class AwaitLastCopies(CommandRequest[None]):

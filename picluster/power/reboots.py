@@ -9,7 +9,7 @@ from typing import Literal
 from picluster.agent.clients.cluster import ANSWER_S
 from picluster.agent.clients.waiting import Wait
 from picluster.core.model.inventory import Node
-from picluster.errors import AccessError, ProvisionError, TrustError
+from picluster.errors import AccessError, NotStartedError, ProvisionError, TrustError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
@@ -75,10 +75,10 @@ def reboot(pool: NodePool, node: Node, shell: Shell, pause: Callable[[float], No
 
 
 def request_reboot(shell: Shell, verb: Literal["reboot", "poweroff"]) -> None:
-    """Tell systemd to reboot or power off the node, and ignore a connection that ends before the answer comes."""
+    """Tell systemd to reboot or power off the node. Once that has begun, the connection may end without an answer."""
     try:
         send(shell, ShutDown(verb))
-    except TrustError:
+    except NotStartedError:
         raise
     except AccessError:
         return

@@ -10,7 +10,7 @@ from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.clients.health import explain_majority_loss
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.core.model.inventory import Inventory, Node
-from picluster.errors import AccessError, ProvisionError, TrustError
+from picluster.errors import AccessError, LoginError, OfflineError, ProvisionError, TrustError
 from picluster.power.last_copies import stop_and_copy_before_shutdown
 from picluster.power.outlets import list_nodes_on_same_outlets
 from picluster.power.reboots import RECONNECT_PAUSE_S, GetBootId, reboot, request_reboot
@@ -83,6 +83,10 @@ def _power_off_and_wait(cluster: Cluster, node: Node, shell: Shell) -> None:
             pool.get_shell(node)
         except TrustError:
             raise
+        except OfflineError as error:
+            raise ProvisionError(f"it is shutting down, but {error}; check it before you pull its plug") from error
+        except LoginError:
+            continue  # a system that is going down refuses logins
         except AccessError:
             return
         pool.disconnect(node.name)

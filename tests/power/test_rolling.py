@@ -10,7 +10,7 @@ import pytest
 from picluster.agent.clients.cluster import Cluster, compute_voter_quarantine_s
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.core.model.inventory import Inventory, Node
-from picluster.errors import AccessError, TrustError
+from picluster.errors import AccessError, LoginError, NotStartedError, OfflineError, SudoError, TrustError
 from picluster.inventory import load
 from picluster.power.reboots import BOOT_ID, RECONNECT_PAUSE_S
 from picluster.power.rolling_reboot import reboot_all, reboot_rolling, shut_down
@@ -266,3 +266,33 @@ address = "web"
         outcomes = reboot_rolling(stack.rolling(pool), stack.inventory.nodes)
     assert stack.order == ["pi2", "pi3", *(["pi1"] if goes else [])]
     assert goes or "picluster maintenance off" in str(outcomes["pi1"].failure)
+
+
+@pytest.mark.parametrize("action", [shut_down, reboot_all, reboot_rolling])
+@pytest.mark.parametrize("error", [SudoError("sudo refused"), NotStartedError("the connection was lost before")])
+def test_a_command_that_did_not_start_is_not_waited_for(stack, action, error):
+    obey = stack._do
+
+    def refuse(name, line):
+        if "systemctl" in line:
+            raise error
+        return obey(name, line)
+
+    stack._do = refuse
+    with stack.pool() as pool:
+        assert action(stack.rolling(pool), nodes_of("pi4"))["pi4"].failure is error
+    assert stack.pauses == 0
+
+
+@pytest.mark.parametrize("error", [LoginError("the password was rejected"), OfflineError("this computer has no network")])
+def test_only_a_node_that_does_not_respond_is_down(stack, error):
+    log_in = stack.open
+
+    def open_shell(node):
+        if node.name in stack.off:
+            raise error
+        return log_in(node)
+
+    with NodePool(open_shell, stack.heard.prompts()) as pool:
+        cluster = Cluster(pool, stack.inventory, stack.pause, now_s=lambda: stack.pauses)
+        assert "before you pull its plug" in str(shut_down(cluster, nodes_of("pi4"))["pi4"].failure)

@@ -24,11 +24,9 @@ from picluster.provision.commands.chosen_nodes import (
 )
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.lock import hold_cluster_lock
-from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import Interrupted, NodePool, Outcome
-from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.prompts import Prompts
-from picluster.provision.nodes.requests import CommandRequest
+from picluster.provision.nodes.root_access import require_root
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.user_config import UserSshConfig
@@ -36,7 +34,6 @@ from picluster.provision.ssh.user_config import UserSshConfig
 if TYPE_CHECKING:
     from picluster.provision.ssh.login import Password
 
-SUDO_TIMEOUT_S = 60.0
 TYPED_PASSWORDS: dict[Path, list[Password]] = {}
 """The passwords that the user has typed, by the cluster's key file. They stay until the program ends, so a command that logs
 in twice asks only once."""
@@ -66,19 +63,9 @@ class Session:
     """The nodes on which sudo has wanted a password so far."""
 
     def ask_for_password(self, nodes: Iterable[Node]) -> None:
-        """Try sudo on the nodes, so that the user is asked for its password before the real work begins. Failures are
-        ignored, since that work reports them."""
-        send_quietly(self.pool, nodes, TrySudo(), SUDO_TIMEOUT_S)
-
-
-class TrySudo(CommandRequest[None]):
-    """Do nothing as root, so that sudo asks for its password."""
-
-    rights = Rights.ROOT
-
-    def command(self) -> str:
-        """Return a shell line that does nothing."""
-        return "true"
+        """Try sudo on the nodes, so that the user is asked for its password before the real work begins. Raises SudoError
+        if sudo refuses. That work reports the nodes that are not reached."""
+        require_root(self.pool, nodes)
 
 
 @contextmanager

@@ -105,6 +105,7 @@ def run(options: RollbackOptions) -> int:
         if not confirm("Roll it back?", yes=options.yes):
             show_message("nothing was done")
             return 0
+        session.ask_for_password(member for member in inventory.nodes if member.name in updates)
         if must_move:
             _move_address(rollout.cluster, str(group.services[0].address), active_nodes[0], node)
         ending = UpdateOutcome(last_update.changed, new_update_id(), title=whole_group.services[0].app)

@@ -23,6 +23,7 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
+from picluster.provision.nodes.root_access import require_root
 from picluster.provision.nodes.shell import Answer
 from picluster.services.orders.control import change_service_state, get_service_view
 
@@ -150,6 +151,7 @@ class VolumeFiles:
         holder = self._find_holder(service)
         if holder in volume.nodes and not (answer := self._ask_node(holder, request)).is_closed:
             return answer
+        require_root(self._pool, (node for node in self._inventory.nodes if node.name in volume.nodes))
         if not get_service_view(self._cluster.fetch_snapshot(), service.name).stopped:
             self.stopped = True
             change_service_state(self._cluster, "stop", service.name)

@@ -26,7 +26,7 @@ from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.system.files import replace_file_without_backup
 from picluster.core.system.network.tcp_check import find_listening_hosts, probe_host_by_tcp
-from picluster.errors import AccessError, PiclusterError
+from picluster.errors import AccessError, LoginError, NotStartedError, PiclusterError, TrustError
 from picluster.inventory import load
 from picluster.inventory.files import read_document, read_for_nodes, read_inventory
 from picluster.inventory.loader import load_for_nodes
@@ -173,7 +173,7 @@ class Handover:
     def _run_on(self, node: Node, task: Callable[[Shell], Value]) -> Value:
         outcome = self._session.pool.run_on_each([node], lambda _, shell: task(shell), ANSWER_S, quietly=True)[node.name]
         if outcome.failure is not None:
-            kind = AccessError if isinstance(outcome.failure, AccessError) else PiclusterError
+            kind = type(outcome.failure) if isinstance(outcome.failure, AccessError) else PiclusterError
             raise kind(f"{node.name}: {outcome.failure}")
         assert outcome.value is not None
         return outcome.value
@@ -183,8 +183,11 @@ class Handover:
 
     def _try_address(self, node: Node, renumbered: Node, *words: str) -> tuple[str, ...]:
         """Begin a trial by these words, and keep it if a login at the address of `renumbered` works."""
-        with suppress(AccessError):  # the change may break this connection
+        try:
             self._ask(node, *words)
+        except AccessError as error:  # the change may break this connection, but only once it has begun
+            if isinstance(error, (LoginError, NotStartedError, TrustError)):
+                raise
         self._log_in_at_new_address(renumbered)
         return self._ask(renumbered, "keep")
 

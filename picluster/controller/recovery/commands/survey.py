@@ -27,7 +27,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
 from picluster.core.texts.amounts import join_with_and
-from picluster.errors import AccessError, PiclusterError, TrustError
+from picluster.errors import AccessError, LoginError, NotStartedError, PiclusterError, TrustError
 from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.calls import send
@@ -89,7 +89,11 @@ def _query_nodes(
                 f"{node.name} is still up: {join_with_and(hearing)} can hear its heartbeats. Login failed: {failure}\n{fix}"
             )
         is_reachable = node.address is not None and probe_host_by_tcp(node.address, node.access.port, PROBE_S)
-        if is_reachable or isinstance(failure, TrustError) or not isinstance(failure, AccessError):
+        if (
+            is_reachable
+            or isinstance(failure, (LoginError, NotStartedError, TrustError))
+            or not isinstance(failure, AccessError)
+        ):
             fix = "Fix the problem or turn the node off. If another device now has its address, update the inventory"
             raise PiclusterError(f"{node.name} may still be running: {failure}\n{fix}")
     for name, holdings in holdings_by_node.items():
