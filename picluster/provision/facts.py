@@ -177,6 +177,9 @@ class Facts:
     packages_broken: bool = False
     """Whether dpkg was interrupted."""
     reboot_required: bool = False
+    watchdog: str = ""
+    """Only on kernels that do not report the watchdog's state: `active` if a program has the device open, else `inactive`.
+    It is empty if that is unknown."""
     interfaces: tuple[InterfaceFact, ...] = ()
     agent: AgentFact | None = None
     software: str = ""
@@ -262,6 +265,7 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         package_lock=reader.read_text("package_lock"),
         packages_broken=reader.read_boolean("packages_broken"),
         reboot_required=reader.read_boolean("reboot_required"),
+        watchdog=reader.read_text("watchdog"),
         interfaces=tuple(_read_interface_fact(entry) for entry in reader.read_objects("interfaces")),
         agent=None if agent is None else _read_agent_fact(reader.require_object("agent", agent)),
         software=reader.read_text("software"),

@@ -22,6 +22,8 @@ COMMAND_LINE = "/boot/firmware/cmdline.txt"
 CONTROLLERS = "/sys/fs/cgroup/cgroup.controllers"
 OLD_CONTROLLERS = "/proc/cgroups"
 WATCHDOG = "/sys/class/watchdog/watchdog0/state"
+"""Raspberry Pi's kernels have this file since May 2025 (raspberrypi/linux, pull request 6875)."""
+WATCHDOG_DEVICE = "/dev/watchdog0"
 VENDOR_WATCHDOG = "/usr/lib/systemd/system.conf.d/40-rpi-enable-watchdog.conf"
 NETWORK_MANAGER = "NetworkManager.service"
 NETPLAN_PACKAGE = "netplan.io"
@@ -32,6 +34,7 @@ TIME_SERVERS = {"chrony": "chrony.service", "ntpsec": "ntpsec.service", "openntp
 """Packages that set the clock, and their units, where the user chose another one than systemd's."""
 CONTEXT_QUERY = FactsQuery(
     files=("/etc/passwd", "/etc/group", COMMAND_LINE, CONTROLLERS, OLD_CONTROLLERS, WATCHDOG, VENDOR_WATCHDOG, SSHD_CONFIG),
+    devices=(WATCHDOG_DEVICE,),
     packages=("raspberrypi-sys-mods", "rpi-swap", "dphys-swapfile", "tzdata", NETPLAN_PACKAGE, *TIME_SERVERS),
     units=(NETWORK_MANAGER, UDEV, "ssh.service", "avahi-daemon.service"),
 )
@@ -209,6 +212,11 @@ def has_memory_accounting(facts: Facts) -> bool:
     return "memory" in file_text_of(facts, CONTROLLERS).split() or ["memory", "1"] in (
         [*fields[:1], *fields[3:]] for fields in old_controllers
     )
+
+
+def find_watchdog_state(facts: Facts) -> str:
+    """Return `active`, `inactive` or `unknown`, or an empty string if the machine has no hardware watchdog."""
+    return file_text_of(facts, WATCHDOG).strip() or facts.watchdog or ("unknown" if WATCHDOG_DEVICE in facts.devices else "")
 
 
 def file_text_of(facts: Facts, path: str) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from picluster.core.model.vitals import SECURITY_UPDATES
-from picluster.provision.node_context import COMMAND_LINE, TIME_SERVERS, VENDOR_WATCHDOG, WATCHDOG, NodeContext
+from picluster.provision.node_context import COMMAND_LINE, TIME_SERVERS, VENDOR_WATCHDOG, NodeContext, find_watchdog_state
 from picluster.provision.resources import KernelParameters, LineInFile, Resource, build_managed_file
 from picluster.provision.restarts import Effect, Service
 from picluster.provision.settings import Locale, Sysctl, TimeZone
@@ -110,7 +110,7 @@ def _declare_watchdog(context: NodeContext) -> Iterator[Resource]:
     """Yield the resources that arm the hardware watchdog, unless another program uses it. Our drop-in itself puts the
     watchdog in use, so a node that has the drop-in keeps it."""
     files = context.facts.files
-    is_unused = context.file_text(WATCHDOG).strip() == "inactive" and VENDOR_WATCHDOG not in files
+    is_unused = find_watchdog_state(context.facts) in ("inactive", "unknown") and VENDOR_WATCHDOG not in files
     if is_unused or WATCHDOG_DROP_IN in files:
         drop_in = build_managed_file(PART, WATCHDOG_DROP_IN, WATCHDOG_TEXT)
         reexec_step = Run("systemctl", "daemon-reexec")

@@ -45,6 +45,7 @@ UFW = "/etc/ufw/ufw.conf"
 QUESTION = FactsQuery(
     files=(*CONTEXT_QUERY.files, UFW, BACKUP_RECORDS_PATH),
     secrets=AGENT_CONFIGURATION_FILES,
+    devices=CONTEXT_QUERY.devices,
     packages=CONTEXT_QUERY.packages,
     units=(*CONTEXT_QUERY.units, AGENT, *FIREWALLS),
     modules=("loop", "btrfs", "drbd"),

@@ -9,7 +9,13 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.texts.amounts import format_duration
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, for_each_node, good, unknown, warning
-from picluster.provision.node_context import VENDOR_WATCHDOG, WATCHDOG, file_text_of, has_memory_accounting, is_raspberry_pi
+from picluster.provision.node_context import (
+    VENDOR_WATCHDOG,
+    WATCHDOG,
+    find_watchdog_state,
+    has_memory_accounting,
+    is_raspberry_pi,
+)
 from picluster.provision.settings import MAX_CLOCK_ERROR_S, describe_time_span
 from picluster.provision.system_settings import MEMORY_WORDS, WATCHDOG_DROP_IN
 
@@ -76,18 +82,22 @@ def check_security_updates(examined: ExaminedNode, evidence: Evidence) -> Iterat
 
 @for_each_node
 def check_watchdog(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
-    """Yield a good finding if the kernel reports the node's hardware watchdog as armed, else a warning. A machine that has
+    """Yield a good finding if the node's hardware watchdog is armed, else a warning. A machine that has
     none and is no Raspberry Pi gets no finding."""
-    state = file_text_of(examined.facts, WATCHDOG).strip()
+    state = find_watchdog_state(examined.facts)
+    is_configured = bool({VENDOR_WATCHDOG, WATCHDOG_DROP_IN}.intersection(examined.facts.files))
     if state == "active":
         yield good("is armed")
-    elif state:
-        configuration_files = {VENDOR_WATCHDOG, WATCHDOG_DROP_IN}.intersection(examined.facts.files)
-        remark = (
-            ", though systemd is configured to arm it: reboot if that was changed since the last boot"
-            if configuration_files
-            else ""
+    elif state == "unknown":
+        yield unknown("on this kernel, only root can tell whether it is armed", "Run doctor with sudo")
+    elif state and is_configured and WATCHDOG not in examined.facts.files:
+        # Before raspberrypi/linux, pull request 5838, the driver refuses timeouts above 15 s, which reset busy boards.
+        yield warning(
+            "is not armed, though systemd is configured to arm it: kernels from before 2024 refuse its timeout",
+            "Update the kernel and reboot: picluster system-update",
         )
+    elif state:
+        remark = ", though systemd is configured to arm it: reboot if that was changed since the last boot" * is_configured
         yield warning(f"is not armed{remark}", command=evidence.build_up_command("--only", "system"))
     elif is_raspberry_pi(examined.facts):
         yield warning("no hardware watchdog was found", "Add dtparam=watchdog=on to /boot/firmware/config.txt and reboot")

@@ -56,6 +56,7 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
         **_read_root_file_system_facts(node),
         **_read_settings(node),
         "interfaces": _list_interfaces(node),
+        "watchdog": _infer_watchdog_state(node),
         "agent": agent,
         "damaged": _list_damaged_paths(node, question.get("environments", ()), has_agent=agent is not None),
         "software": _read_installed_version(node),
@@ -191,6 +192,22 @@ def _read_cloud_init_status(node: Node) -> str:
     except (ValueError, TypeError, LookupError):
         return "error"
     return "error" if errors else "done"
+
+
+def _infer_watchdog_state(node: Node) -> str:
+    """Opening the device arms the watchdog (Documentation/watchdog/watchdog-api.rst), so look for a program that has it."""
+    if not node.locate("/dev/watchdog0").exists() or node.locate("/sys/class/watchdog/watchdog0/state").exists():
+        return ""
+    state = "inactive"
+    for process in node.locate("/proc").glob("[0-9]*"):
+        try:
+            if any(_read_link(file) in ("/dev/watchdog", "/dev/watchdog0") for file in (process / "fd").iterdir()):
+                return "active"
+        except PermissionError:
+            state = ""
+        except OSError:  # the process has ended
+            continue
+    return state
 
 
 def _list_interfaces(node: Node) -> list[Fact]:

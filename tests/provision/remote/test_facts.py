@@ -260,3 +260,14 @@ def test_folders_devices_sizes_and_space(node: Pretended) -> None:
     assert {path: fact["digest"] for path, fact in told["files"].items()} == {"/srv": "", "/srv/large": ""}
     assert (told["devices"], told["sizes"]) == (["/dev/stick"], {"/srv/large": 5})
     assert told["space"]["/srv/not/yet"] > 0
+
+
+@pytest.mark.parametrize(
+    ("opened", "state"), [("/dev/watchdog0", "active"), ("/dev/watchdog", "active"), ("/dev/null", "inactive")]
+)
+def test_an_older_kernels_watchdog_is_armed_if_a_program_has_it_open(node, opened, state):
+    node.at("/proc/451/fd").mkdir(parents=True)
+    node.at("/proc/451/fd/9").symlink_to(opened)
+    assert facts(node)["watchdog"] == ""
+    node.put("/dev/watchdog0", "")
+    assert facts(node)["watchdog"] == state
