@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import hashlib
+import socket
 import ssl
+import struct
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -42,6 +44,9 @@ class Page:
     statuses: list[int] = field(default_factory=list)
     """What is answered in place of it, one answer each; the last one goes on for ever where `always`."""
     always: bool = False
+    status_headers: Mapping[str, str] = field(default_factory=dict)
+    resets: int = 0
+    """So many connections are reset before any answer."""
     redirect: str = ""
     length: bool = True
     """Whether the answer says how long it is; else it comes in chunks."""
@@ -115,10 +120,19 @@ def answer(handler: BaseHTTPRequestHandler, pages: Mapping[str, Page], wake: thr
     if page is None:
         handler.send_error(404)
         return
+    if page.resets:
+        page.resets -= 1
+        handler.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        handler.close_connection = True
+        handler.connection.close()
+        return
     if page.statuses:
         status = page.statuses[0] if page.always else page.statuses.pop(0)
         if status != 200:
-            handler.send_error(status)
+            handler.send_response_only(status)
+            for name, value in {**page.status_headers, "Content-Length": "0"}.items():
+                handler.send_header(name, value)
+            handler.end_headers()
             return
     if page.redirect:
         handler.send_response(302)

@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import field
 from email.message import Message
+from email.utils import mktime_tz, parsedate_tz
 from typing import Protocol, TypeVar
 from urllib.parse import urljoin, urlsplit
 
@@ -36,15 +37,18 @@ PATIENCE_S = 20.0
 FEWEST_BYTES = 4096
 CHUNK_BYTES = 1 << 18
 MOST_REDIRECTIONS = 5
-TRIES = 4
-"""Attempts in a row without data; any received data resets the count."""
 PAUSES_S = (1.0, 3.0, 9.0)
-BUSY_PAUSES_S = (0.2, 1.0)
+TRIES = len(PAUSES_S) + 1
+"""Attempts in a row without data; any received data resets the count."""
+DOCUMENT_PAUSES_S = (0.2, 1.0)
 LONGEST_WAIT_S = 15
+LONGEST_DOWNLOAD_WAIT_S = 120
+"""If a server asks for a longer wait than these, the request fails at once."""
 NEXT_PAGE = re.compile(r'<([^>]+)>[^,]*;\s*rel="?next\b')
 REDIRECTIONS = frozenset({301, 302, 303, 307, 308})
 TEMPORARY_STATUSES = frozenset({408, 425, 429, 500, 502, 503, 504})
 """Temporary errors of a server."""
+BROKEN_CONNECTION_ERRORS = (ConnectionResetError, ConnectionAbortedError, BrokenPipeError, ssl.SSLEOFError)
 CERTIFICATE_ADVICE = {
     **dict.fromkeys((9, 10), "Check this machine's clock"),
     **dict.fromkeys(
@@ -85,15 +89,25 @@ class Part(Protocol):
 class RefusedError(ImageError):
     """The server answered that it does not give this file."""
 
-    def __init__(self, text: str, status: int, challenge: str) -> None:
+    def __init__(self, text: str, status: int, challenge: str, host: str = "") -> None:
         super().__init__(text)
+        self.host = host
+        """The host and port that refused, which after a redirection are not those of the request."""
         self.status = status
         self.challenge = challenge
         """How to identify (RFC 9110, section 11.6.1); empty where the server does not say it."""
 
 
+class UnansweredError(ImageError):
+    """The server was not reached, or did not answer in time."""
+
+
 class _TemporaryError(Exception):
     """A failure after which the download can be resumed."""
+
+
+class _SilenceError(_TemporaryError):
+    """There is no connection to the server, or it sends too little."""
 
 
 class _BusyError(_TemporaryError):
@@ -115,6 +129,10 @@ class Web:
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """More headers for each request. `Authorization` is only sent to the server that the address names."""
     now_s: Callable[[], float] = time.monotonic
+    redirected_authorizations: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The `Authorization` for other servers to which a request may be redirected, by host and port."""
+    on_response: Callable[[int], None] = lambda _status: None
+    """Gets the status of every response, including redirections and refusals."""
 
     def get(self, url: str, most_bytes: int) -> bytes:
         """Download a short document. Raises ImageError if it is not available, or is longer than `most_bytes`."""
@@ -132,51 +150,61 @@ class Web:
             link = NEXT_PAGE.search(response.getheader("Link") or "")
             return data, urljoin(url, link[1]) if link else ""
 
-        try:
-            return self._ask_while_busy(url, "GET", read)
-        except _TemporaryError as error:
-            raise ImageError(f"cannot download {url}: {error}") from None
+        return self._ask(url, "GET", read)
 
     def fetch_header(self, url: str, name: str) -> str:
         """Return one header of a document by a HEAD request, or an empty string if it has no such header. Raises
         ImageError."""
-        try:
-            return self._ask_while_busy(url, "HEAD", lambda response: response.getheader(name) or "")
-        except _TemporaryError as error:
-            raise ImageError(f"cannot request {url}: {error}") from None
+        return self._ask(url, "HEAD", lambda response: response.getheader(name) or "")
 
-    def _ask_while_busy(self, url: str, method: str, read: Callable[[http.client.HTTPResponse], Value]) -> Value:
-        """Repeat a request that the server is too busy for, unless it asks for a long wait. A machine without a network
-        learns that at once."""
-        for pause_s in BUSY_PAUSES_S:
+    def _ask(self, url: str, method: str, read: Callable[[http.client.HTTPResponse], Value]) -> Value:
+        def attempt() -> Value:
+            with self._open_response(url, {}, method) as response:
+                return read(response)
+
+        try:
+            return self._retry(attempt)
+        except _TemporaryError as error:
+            kind = UnansweredError if isinstance(error, _SilenceError) else ImageError
+            raise kind(f"cannot {'request' if method == 'HEAD' else 'download'} {url}: {error}") from None
+
+    def _retry(self, attempt: Callable[[], Value], part: Part | None = None) -> Value:
+        """Repeat an attempt after temporary errors, and wait at least as long as the server asks. Raises the last error.
+
+        A download into `part` goes on while data arrives. Other requests have shorter pauses, and are not repeated if the
+        server is silent, so that a machine without a network learns that at once.
+        """
+        pauses_s, longest_wait_s = (
+            (DOCUMENT_PAUSES_S, LONGEST_WAIT_S) if part is None else (PAUSES_S, LONGEST_DOWNLOAD_WAIT_S)
+        )
+        failures = 0
+        while True:
+            previous_size = 0 if part is None else part.size
             try:
-                with self._open_response(url, {}, method) as response:
-                    return read(response)
-            except _BusyError as error:
-                if error.wait_s > LONGEST_WAIT_S:
+                return attempt()
+            except _TemporaryError as error:
+                failures = 1 if part is not None and part.size - previous_size >= FEWEST_BYTES else failures + 1
+                wait_s = error.wait_s if isinstance(error, _BusyError) else 0
+                if (
+                    failures > len(pauses_s)
+                    or wait_s > longest_wait_s
+                    or (part is None and isinstance(error, _SilenceError))
+                ):
                     raise
-                self.pause(max(pause_s, error.wait_s))
-        with self._open_response(url, {}, method) as response:
-            return read(response)
+                self.pause(max(pauses_s[failures - 1], wait_s))
 
     def fetch(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None:
         """Download a file of that size, or the rest of it. `emit` receives the number of bytes so far.
 
         Resumes after interruptions as long as data arrives. Raises ImageError if none does, or if the server has another
         file; received data stays in the part."""
-        failures = 0
-        while part.size != size:
-            previous_size = part.size
-            try:
-                self._fetch_once(url, part, size, emit)
-            except _TemporaryError as error:
-                failures = 1 if part.size - previous_size >= FEWEST_BYTES else failures + 1
-                if failures == TRIES:
-                    raise ImageError(f"cannot download {url}: {error}. {_describe_partial_download(part, size)}") from None
-                self.pause(PAUSES_S[failures - 1])
-            except KeyboardInterrupt:
-                emit(part.size)  # with the last piece, which it may not know yet
-                raise
+        try:
+            self._retry(lambda: self._fetch_once(url, part, size, emit) if part.size != size else None, part)
+        except _TemporaryError as error:
+            raise ImageError(f"cannot download {url}: {error}. {_describe_partial_download(part, size)}") from None
+        except KeyboardInterrupt:
+            emit(part.size)  # with the last piece, which it may not know yet
+            raise
 
     def _fetch_once(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None:
         """Make one request for the file, or for its rest if the server still has the same one, and append the data to
@@ -229,16 +257,20 @@ class Web:
         with _translate_download_errors(url):
             for _ in range(MOST_REDIRECTIONS + 1):
                 check_address(current_url, plain=self.plain and is_plain_http(url))
-                if urlsplit(current_url).netloc != urlsplit(url).netloc:
+                host = urlsplit(current_url).netloc
+                if host != urlsplit(url).netloc:
                     request_headers.pop("Authorization", None)
                 request = urllib.request.Request(current_url, headers=request_headers, method=method)  # noqa: S310  checked above
+                if host in self.redirected_authorizations:
+                    request.add_header("Authorization", self.redirected_authorizations[host])
                 proxies = urllib.request.ProxyHandler({} if _is_localhost(current_url) else None)
                 with urllib.request.build_opener(proxies, _AnyStatusProcessor).open(
                     request, timeout=self.patience_s
                 ) as response:
+                    self.on_response(response.status)
                     target = _find_redirect_target(response, current_url)
                     if target is None:
-                        _raise_for_status(response, url, ranged="Range" in headers)
+                        _raise_for_status(response, url, host, ranged="Range" in headers)
                         yield response
                         return
                 current_url = target
@@ -263,7 +295,7 @@ class Web:
             now_s = self.now_s()
             if now_s - since_s > self.patience_s:
                 if received_bytes < FEWEST_BYTES:
-                    raise _TemporaryError(f"only {received_bytes} bytes arrived in {self.patience_s:g} s")
+                    raise _SilenceError(f"only {received_bytes} bytes arrived in {self.patience_s:g} s")
                 since_s = now_s
                 received_bytes = 0
             yield piece
@@ -298,9 +330,10 @@ def _translate_download_errors(url: str) -> Iterator[None]:
             advice = CERTIFICATE_ADVICE.get(error.reason.verify_code, "Check the URL and your proxy")
             raise ImageError(f"{url}: invalid certificate ({error.reason.verify_message}). {advice}") from None
         reason = error.reason
-        raise _TemporaryError(reason.strerror or str(reason) if isinstance(reason, OSError) else str(reason)) from None
+        kind = _TemporaryError if isinstance(reason, BROKEN_CONNECTION_ERRORS) else _SilenceError
+        raise kind(reason.strerror or str(reason) if isinstance(reason, OSError) else str(reason)) from None
     except TimeoutError:
-        raise _TemporaryError("timed out") from None
+        raise _SilenceError("timed out") from None
     except http.client.HTTPException as error:
         raise _TemporaryError(f"the connection closed unexpectedly ({type(error).__name__})") from None
     except OSError as error:
@@ -320,7 +353,7 @@ def _find_redirect_target(response: http.client.HTTPResponse, current_url: str) 
         return target  # it is refused as an address later
 
 
-def _raise_for_status(response: http.client.HTTPResponse, url: str, *, ranged: bool) -> None:
+def _raise_for_status(response: http.client.HTTPResponse, url: str, host: str, *, ranged: bool) -> None:
     """Raise an error if the HTTP status brings no file: `_TemporaryError` if it is temporary, else RefusedError.
 
     With `ranged`, the answers to a request for a range are accepted too.
@@ -335,15 +368,27 @@ def _raise_for_status(response: http.client.HTTPResponse, url: str, *, ranged: b
     message = (
         f"the server responded with HTTP status {response.status} ({http.client.responses.get(response.status, 'unknown')})"
     )
-    seconds = response.headers.get("Retry-After", "")
-    wait_s = int(seconds) if re.fullmatch(r"\d{1,7}", seconds) else 0
+    wait_s = _read_wait_s(response.headers)
     if response.status == http.client.TOO_MANY_REQUESTS:
         when = f"in {format_duration(wait_s)}" if wait_s else "later"
         raise _BusyError(f"{message}. Try again {when}; a registry allows more downloads after `docker login`", wait_s)
     if response.status in TEMPORARY_STATUSES:
-        raise _BusyError(message, wait_s)
+        raise _BusyError(f"{message}. Try again in {format_duration(wait_s)}" if wait_s else message, wait_s)
     challenge = response.headers.get("WWW-Authenticate", "")
-    raise RefusedError(f"cannot download {url}: {message}", response.status, challenge)
+    raise RefusedError(f"cannot download {url}: {message}", response.status, challenge, host)
+
+
+def _read_wait_s(headers: Message) -> int:
+    """Retry-After has seconds or a date (RFC 9110, section 10.2.3). The server's own Date excludes a wrong clock here."""
+    value = headers.get("Retry-After", "").strip()
+    if re.fullmatch(r"\d{1,7}", value):
+        return int(value)
+    until = parsedate_tz(value)
+    now = parsedate_tz(headers.get("Date", ""))
+    try:
+        return max(0, mktime_tz(until) - (mktime_tz(now) if now else int(time.time()))) if until else 0
+    except (ValueError, OverflowError):
+        return 0
 
 
 def _is_continuation(response: http.client.HTTPResponse, resume_offset: int, mark: str) -> bool:

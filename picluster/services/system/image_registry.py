@@ -16,12 +16,14 @@ import re
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
 from operator import methodcaller
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlencode, urlsplit
 
-from picluster.cards.system.downloads import RefusedError, Web
+from picluster.cards.system.downloads import MOST_REDIRECTIONS, RefusedError, Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
 from picluster.errors import ImageError
 from picluster.provision.steps import StoredBlob
@@ -64,7 +66,10 @@ class ImageRegistry:
         self.saved: Path | None = None
         """The directory with the parts of images that no registry has."""
         self._logins_by_registry: dict[str, tuple[Login | None, str]] = {}
-        self._authorizations: dict[tuple[str, str], dict[str, str]] = {}
+        self._authorizations: dict[tuple[str, str], str] = {}
+        self._redirected_authorizations: dict[tuple[str, str], dict[str, str]] = {}
+        self.last_responses: dict[str, tuple[float, int]] = {}
+        """For each registry, the time (`time.monotonic`) and the HTTP status of the last response on its behalf."""
 
     def document(self, reference: Reference, which: str) -> bytes:
         """Fetch and cache the image's index or manifest with the tag or digest (`sha256:…`) `which`. Raises ImageError.
@@ -229,28 +234,59 @@ class ImageRegistry:
         authorization that works is kept for later requests to the repository.
 
         The owner's login is tried first, and then none: a login that has expired must not hide public images. Raises
-        RefusedError if both are refused. `headers` are sent with every attempt. `url` only decides whether plain HTTP is
-        allowed.
+        RefusedError if both are refused. `headers` are sent with every attempt. The login answers only a challenge from the
+        host of `url`.
         """
         repository = (reference.registry, reference.name)
-        is_plain_http = url.startswith("http:")
+        web = Web(
+            plain=url.startswith("http:"), headers=headers, on_response=partial(self._note_response, reference.registry)
+        )
         try:
-            return ask(Web(plain=is_plain_http, headers={**headers, **self._authorizations.get(repository, {})}))
+            return self._ask_through_redirections(reference, web, ask, self._authorizations.get(repository, ""))
         except RefusedError as refused:
             if refused.status != 401:
                 raise
             challenge = refused.challenge
+            if refused.host != _find_host(reference):
+                problem = f"it redirects to {refused.host}, which has no such image or wants a login"
+                fix = "Check its name. For a private image, use its name at that registry"
+                raise RefusedError(f"{reference.registry} has no {reference.name}: {problem}. {fix}", 401, "") from None
         login, problem = self._find_login(reference.registry)
         for identity in (login, None) if login else (None,):
             try:
-                if authorization := _obtain_authorization(reference, challenge, identity):
-                    answer = ask(Web(plain=is_plain_http, headers={**headers, "Authorization": authorization}))
-                    self._authorizations[repository] = {"Authorization": authorization}
+                if authorization := _obtain_authorization(web, reference.name, challenge, identity):
+                    answer = self._ask_through_redirections(reference, web, ask, authorization)
+                    self._authorizations[repository] = authorization
                     return answer
             except RefusedError as refused:
                 if refused.status not in (401, 403):
                     raise
         raise RefusedError(f"{reference.registry} has no {reference.name}, or it is private. {problem}", 401, challenge)
+
+    def _ask_through_redirections(
+        self, reference: Reference, web: Web, ask: Callable[[Web], Found], authorization: str
+    ) -> Found:
+        """`authorization` is for the registry alone. Another host that wants a token gets an anonymous one."""
+        tokens = self._redirected_authorizations.setdefault((reference.registry, reference.name), {})
+        headers = {**web.headers, "Authorization": authorization} if authorization else web.headers
+        answered_hosts = {_find_host(reference)}
+        while True:
+            try:
+                return ask(replace(web, headers=headers, redirected_authorizations=tokens))
+            except RefusedError as refused:
+                if refused.status != 401 or refused.host in answered_hosts or len(answered_hosts) > MOST_REDIRECTIONS:
+                    raise
+                answered_hosts.add(refused.host)
+                try:
+                    token = _obtain_authorization(web, reference.name, refused.challenge, None)
+                except RefusedError:
+                    token = ""
+                if not token:
+                    raise
+                tokens[refused.host] = token
+
+    def _note_response(self, registry: str, status: int) -> None:
+        self.last_responses[registry] = time.monotonic(), status
 
     def _find_login(self, registry: str) -> tuple[Login | None, str]:
         """Return the owner's login for the registry or None, and the advice to give if the registry refuses. Both are
@@ -289,10 +325,10 @@ def _describe_missing_image(reference: Reference, which: str) -> str:
     return f"{repository} has no tag {which}. Check the spelling of the image's name and tag"
 
 
-def _obtain_authorization(reference: Reference, challenge: str, login: Login | None) -> str:
+def _obtain_authorization(web: Web, repository: str, challenge: str, login: Login | None) -> str:
     """Return the Authorization header that answers the challenge, or an empty string if there is none.
 
-    For the scheme Bearer, a token is fetched. Raises ImageError.
+    For the scheme Bearer, a token is fetched. `web` is the client for the registry. Raises ImageError.
     """
     scheme = challenge.partition(" ")[0].lower()
     parameters = dict(CHALLENGE.findall(challenge))
@@ -302,13 +338,11 @@ def _obtain_authorization(reference: Reference, challenge: str, login: Login | N
         return ""
     token_query = {
         "service": parameters.get("service", ""),
-        "scope": parameters.get("scope", f"repository:{reference.name}:pull"),
+        "scope": parameters.get("scope", f"repository:{repository}:pull"),
     }
     # Without TLS, a password never leaves this machine.
-    is_plain_http = _build_repository_url(reference).startswith("http:") and (
-        login is None or bool(LOCAL_REGISTRY.fullmatch(urlsplit(parameters["realm"]).netloc))
-    )
-    web = Web(plain=is_plain_http, headers={"Authorization": login.header} if login else {})
+    is_plain_http = web.plain and (login is None or bool(LOCAL_REGISTRY.fullmatch(urlsplit(parameters["realm"]).netloc)))
+    web = replace(web, plain=is_plain_http, headers={"Authorization": login.header} if login else {})
     answer = web.get(f"{parameters['realm']}?{urlencode(token_query)}", LONGEST_DOCUMENT)
     with suppress(ValueError, AttributeError, KeyError):
         fields = json.loads(answer)
@@ -319,7 +353,11 @@ def _obtain_authorization(reference: Reference, challenge: str, login: Login | N
 
 def _build_repository_url(reference: Reference) -> str:
     scheme = "http" if LOCAL_REGISTRY.fullmatch(reference.registry) else "https"
-    return f"{scheme}://{HOSTS.get(reference.registry, reference.registry)}/v2/{reference.name}"
+    return f"{scheme}://{_find_host(reference)}/v2/{reference.name}"
+
+
+def _find_host(reference: Reference) -> str:
+    return HOSTS.get(reference.registry, reference.registry)
 
 
 def _read_chunks(path: Path) -> Iterator[bytes]:

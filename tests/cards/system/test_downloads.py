@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.cards.system.downloads import TRIES, Web
+from picluster.cards.system.downloads import TRIES, UnansweredError, Web
 from picluster.cards.system.image_cache import ImageCache
 from picluster.errors import ImageError
 from picluster.lab.processes import build_lab_environment
@@ -313,7 +313,7 @@ def test_plain_http_is_asked_only_where_somebody_says_so(server: Server) -> None
 
 FROM_HTTPS = """
 import sys
-from picluster.cards.system.downloads import Web
+from picluster.cards.system.downloads import UnansweredError, Web
 from picluster.errors import ImageError
 for path in ("/list.json", "/down"):
     try:
@@ -356,7 +356,7 @@ def test_https_is_believed_with_a_certificate_and_never_leads_to_http(server: Se
 def test_a_document_is_bounded_and_whole(server: Server) -> None:
     server.pages |= {
         "/long": Page(DATA),
-        "/cut": Page(DATA, cuts=[10]),
+        "/cut": Page(DATA, cuts=[10] * TRIES),
         "/exact": Page(DATA),
         "/chunks": Page(DATA, length=False),
     }
@@ -370,7 +370,7 @@ def test_a_document_is_bounded_and_whole(server: Server) -> None:
 NO_ROOM = """
 import resource, sys
 from pathlib import Path
-from picluster.cards.system.downloads import Web
+from picluster.cards.system.downloads import UnansweredError, Web
 from picluster.cards.system.image_cache import ImageCache
 from picluster.errors import ImageError
 resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
@@ -391,3 +391,41 @@ def test_a_file_that_takes_no_more_is_told_and_is_no_broken_line(server: Server,
     assert "cannot be written: File too large. Set XDG_CACHE_HOME" in error
     assert size == "100000"
     assert len(server.asked) == 1
+
+
+def ask_in_any_way(way, server, cache, page, pauses):
+    server.pages["/document"] = page
+    return (
+        fetched(server, cache, page, web(pauses)) if way == "file" else web(pauses).get(f"{server.base}/document", len(DATA))
+    )
+
+
+@pytest.mark.parametrize("way", ["file", "document"])
+@pytest.mark.parametrize("retry_after", ["7", "Tue, 15 Sep 2026 10:00:07 GMT"])
+def test_every_request_waits_as_long_as_the_server_asks(server, cache, way, retry_after):
+    pauses = []
+    page = Page(DATA, statuses=[503], status_headers={"Retry-After": retry_after, "Date": "Tue, 15 Sep 2026 10:00:00 GMT"})
+    assert (ask_in_any_way(way, server, cache, page, pauses), pauses) == (DATA, [7])
+
+
+@pytest.mark.parametrize("way", ["file", "document"])
+def test_no_request_waits_for_an_hour(server, cache, way):
+    with pytest.raises(ImageError, match="Try again in 60 min"):
+        ask_in_any_way(way, server, cache, Page(DATA, statuses=[429], status_headers={"Retry-After": "3600"}), [])
+    assert len(server.asked) == 1
+
+
+@pytest.mark.parametrize("way", ["file", "document"])
+@pytest.mark.parametrize("fault", [{"resets": 2}, {"cuts": (1_000,)}])
+def test_every_request_is_repeated_after_a_broken_connection(server, cache, way, fault):
+    page = Page(DATA, resets=fault.get("resets", 0), cuts=list(fault.get("cuts", ())))
+    assert ask_in_any_way(way, server, cache, page, []) == DATA
+
+
+def test_a_server_that_is_not_reached_is_asked_once_for_a_document():
+    pauses = []
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(UnansweredError):
+            web(pauses).get(f"http://127.0.0.1:{closed.getsockname()[1]}/", 100)
+    assert pauses == []

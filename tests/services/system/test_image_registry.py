@@ -247,3 +247,21 @@ def test_a_lookup_names_its_registry_beforehand_and_asks_once_for_all_nodes(tmp_
     assert shown == [(f"looking up {reference.registry}/a/b …", 0)]
     assert ["has no tag 2" in found[node][image] for node in ("pi1", "pi2")] == [True, True]
     assert asked.count(("/v2/a/b/manifests/2", "Bearer sesame")) == 1
+
+
+@pytest.mark.parametrize("is_public", [True, False])
+@pytest.mark.parametrize("first_wants_login", [False, True])
+def test_a_registry_behind_a_redirect_gets_only_an_anonymous_token(tmp_path, is_public, first_wants_login):
+    with serving(("",) if is_public else (OWNER.header,)) as (target, asked):
+        redirect = (307, {"Location": f"http://{target.registry}/v2/a/b/manifests/1"}, b"")
+        challenges = [(401, {"WWW-Authenticate": 'Basic realm="first"'}, b"")] * first_wants_login
+        with answering(*challenges, *[redirect] * 3) as (reference, _):
+            (tmp_path / "registries").write_text(f"{reference.registry} owner open sesame")
+            registry = with_logins(tmp_path)
+            if is_public:
+                assert registry.document(reference, "1") == registry.document(reference, "1") == MANIFEST
+            else:
+                with pytest.raises(ImageError, match="has no a/b"):
+                    registry.document(reference, "1")
+    assert [header for path, header in asked if path == "/token"] == [""]
+    assert {header for _, header in asked} <= {"", "Bearer sesame"}
