@@ -77,7 +77,7 @@ def find_known_image(image: str) -> KnownImage:
     """Return the section of an image, which may be named with or without its registry and tag."""
     known = read_known_images()
     owner = image.partition("@")[0].rpartition("/")[0].rpartition("/")[2]
-    names = (f"{owner}/{program_of(image)}", program_of(image), f"{owner}/")
+    names = (f"{owner}/{program_of(image)}", program_of(image), f"*-{program_of(image).rpartition('-')[2]}", f"{owner}/")
     return next((known[name] for name in names if name in known), KnownImage())
 
 
