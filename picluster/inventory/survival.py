@@ -77,14 +77,24 @@ def find_loss_s(services: Iterable[Service]) -> int:
 
 
 def describe_survival(
-    inventory: Inventory, name: str, services: Sequence[Service], *, with_loss: bool = True, obstacle: str = ""
+    inventory: Inventory,
+    name: str,
+    services: Sequence[Service],
+    *,
+    with_loss: bool = True,
+    obstacle: str = "",
+    doubt: str = "",
 ) -> str:
     """Return a line that says whether the named app or service survives a dead Pi, and with what loss, or why not.
 
-    Only a rehearsal can promise more of an app. `obstacle` is a cause of failure that the inventory does not show.
+    Only a rehearsal can promise more of an app. `obstacle` is a cause of failure that the inventory does not show, and
+    `doubt` a possible one.
     """
     app = apps_of(inventory).get(name)
-    if objection := _find_worst_problem(inventory, name, services, obstacle):
+    objection = _find_worst_problem(inventory, name, services, obstacle)
+    if doubt:
+        objection = f"{objection}. Also, {doubt}" if objection else f"may not work on these Pis: {doubt}"
+    if objection:
         return f"! {name} {'. Also, '.join((objection, *find_app_needs(inventory, name).doubts))}."
     lost_s = find_loss_s(services) if with_loss else 0
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
@@ -92,8 +102,8 @@ def describe_survival(
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     doubts = [*_warn_of_written_shares(services), *([app.heaviest[1]] if app and app.heaviest else ())]
     doubts += find_app_needs(inventory, name).doubts
-    doubt = f", but {'. Also, '.join(doubts)}" if doubts else ""
-    return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
+    remark = f", but {'. Also, '.join(doubts)}" if doubts else ""
+    return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{remark}."
 
 
 def _warn_of_written_shares(services: Iterable[Service]) -> Iterator[str]:

@@ -60,9 +60,11 @@ def add_app(
         planned.sites.write_secrets()
     backup_file = None if dry_run else replace_file(path, document.encode(planned.text))
     if as_json:
-        print(json.dumps(_build_json_report(path, planned, has_images=not images.obstacles), indent=2))
+        print(json.dumps(_build_json_report(path, planned, has_images=images.are_usable(name)), indent=2))
         return 0
-    verdict = describe_survival(after, name, services, obstacle=images.obstacles.get(name, ""))
+    verdict = describe_survival(
+        after, name, services, obstacle=images.obstacles.get(name, ""), doubt=images.doubts.get(name, "")
+    )
     show_lines(
         f"{path}  now has the app {name} (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
         *(f"    {line}" for line in planned.sections.splitlines()),

@@ -29,14 +29,21 @@ USUAL_ARCHITECTURE = "arm64"
 class ImageFindings:
     obstacles: Mapping[str, str] = field(default_factory=dict)
     """Why the Pis cannot get or run an image, with the fix, by app."""
-    silent_registries: Sequence[str] = ()
+    doubts: Mapping[str, str] = field(default_factory=dict)
+    """The same for images that lack the usual architecture, while that of the nodes is unknown."""
+    unchecked_registries: Mapping[str, str] = field(default_factory=dict)
+    """What went wrong, by registry. It is empty for one that did not respond."""
+
+    def are_usable(self, app: str) -> bool:
+        return app not in self.obstacles and app not in self.doubts
 
     def describe_unchecked_images(self) -> Iterator[str]:
-        if self.silent_registries:
-            registries = join_with_and(self.silent_registries)
-            yield (
-                f"Images from {registries} were not checked because there was no response. They are checked when you deploy."
-            )
+        later = "They are checked when you deploy."
+        if silent := [registry for registry, reason in self.unchecked_registries.items() if not reason]:
+            yield f"Images from {join_with_and(silent)} were not checked because there was no response. {later}"
+        for registry, reason in self.unchecked_registries.items():
+            if reason:
+                yield f"Images from {registry} were not checked: {reason.rstrip('.')}. {later}"
 
 
 class ImageCheck:
@@ -55,16 +62,19 @@ class ImageCheck:
     def judge_apps(
         self, apps: Sequence[PlannedApp], skipped: Mapping[str, Sequence[str]], usual_architecture: str = USUAL_ARCHITECTURE
     ) -> ImageFindings:
-        """`skipped` has by app the Compose services whose images need no registry. `usual_architecture` is assumed if no
-        node answers."""
+        """`skipped` has by app the Compose services whose images need no registry. If no node answers, an image that
+        lacks `usual_architecture` is only doubted."""
         images = {app.name: self._list_new_images(app, skipped.get(app.name, ())) for app in apps}
         references = [expand_image_reference(image) for names in images.values() for image in names]
         self._answers |= self._lookup.list_architectures(one for one in references if one not in self._answers)
-        obstacles = {
-            app.name: ". Also, ".join(self._list_obstacles(app, images[app.name], usual_architecture)) for app in apps
-        }
-        silent_registries = {Reference.read(one).registry for one in references if one not in self._answers}
-        return ImageFindings({app: text for app, text in obstacles.items() if text}, sorted(silent_registries))
+        obstacles = {app.name: ". Also, ".join(self._list_obstacles(app, images[app.name])) for app in apps}
+        doubts = {app.name: self._describe_doubt(images[app.name], usual_architecture) for app in apps}
+        unchecked = sorted({Reference.read(one).registry for one in references if one not in self._answers})
+        return ImageFindings(
+            {app: text for app, text in obstacles.items() if text},
+            {app: text for app, text in doubts.items() if text},
+            {registry: self._lookup.explain_failure(registry) for registry in unchecked},
+        )
 
     def _list_new_images(self, app: PlannedApp, skipped_parts: Sequence[str]) -> list[str]:
         """An image that `up` has pinned may come from the cache or a node, whatever its registry has by now."""
@@ -72,14 +82,24 @@ class ImageCheck:
         images = dict.fromkeys(draft.image for part, draft in parts if part not in skipped_parts)
         return [image for image in images if expand_image_reference(image) not in self._pinned_images]
 
-    def _list_obstacles(self, app: PlannedApp, images: Sequence[str], usual_architecture: str) -> Iterator[str]:
+    def _list_obstacles(self, app: PlannedApp, images: Sequence[str]) -> Iterator[str]:
         for image in images:
             answer = self._answers.get(expand_image_reference(image))
             if isinstance(answer, str):
                 if "from" not in app.keys:  # otherwise `up` takes the image from the Docker host
                     yield answer
-            elif answer is not None and (lacking := (self._list_needed_architectures(app) or {usual_architecture}) - answer):
+            elif answer is not None and (lacking := self._list_needed_architectures(app) - answer):
                 yield f"{image} is not built for {join_with_and(sorted(lacking))}. Use an image that is"
+
+    def _describe_doubt(self, images: Sequence[str], usual_architecture: str) -> str:
+        answers = {image: self._answers.get(expand_image_reference(image)) for image in images}
+        lacking = [
+            image for image, answer in answers.items() if isinstance(answer, frozenset) and usual_architecture not in answer
+        ]
+        if not lacking or self._node_architectures:
+            return ""
+        problem = f"{join_with_and(lacking)} {'is' if len(lacking) == 1 else 'are'} not built for {usual_architecture}"
+        return f"{problem}, and no node has reported its architecture yet. picluster up checks it"
 
     def _list_needed_architectures(self, app: PlannedApp) -> set[str]:
         """If none of the app's nodes answers, they are taken to be like the others."""

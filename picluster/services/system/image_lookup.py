@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import queue
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import TypeVar
 
-from picluster.cards.system.downloads import RefusedError
+from picluster.cards.system.downloads import TEMPORARY_STATUSES, RefusedError, UnansweredError
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.services.containers.image import (
     ARCHITECTURES,
@@ -36,6 +37,16 @@ class ImageLookup:
         self._registry = registry
         self._patience_s = patience_s
         self._failed_registries: set[str] = set()
+        self._errors: dict[str, str] = {}
+        """The first error of each registry, other than silence."""
+
+    def explain_failure(self, registry: str) -> str:
+        """Return why nothing was learned about images of this registry, or an empty string if it has never responded."""
+        if registry in self._errors or registry not in self._registry.last_responses:
+            return self._errors.get(registry, "")
+        _, status = self._registry.last_responses[registry]
+        is_busy = status in TEMPORARY_STATUSES
+        return f"it is busy (HTTP status {status})" if is_busy else "it responded too slowly"
 
     def list_architectures(self, images: Iterable[str]) -> dict[str, frozenset[str] | str]:
         """Return the keys of `ARCHITECTURES` that can run each image, or the reason why its registry does not provide it.
@@ -94,12 +105,17 @@ class ImageLookup:
             ask_about_next(registry)
         answers: dict[str, Answer] = {}
         heard_registries = set()
+        wait_s = self._patience_s
         while unanswered:
             try:
-                image, answer = results.get(timeout=self._patience_s)
+                image, answer = results.get(timeout=wait_s)
             except queue.Empty:
-                self._failed_registries.update(Reference.read(image).registry for image in unanswered)
+                awaited = {Reference.read(image).registry for image in unanswered}
+                if (wait_s := self._find_remaining_patience_s(awaited)) > 0:
+                    continue
+                self._failed_registries |= awaited
                 break
+            wait_s = self._patience_s
             del unanswered[image]
             if answer is not None:
                 answers[image] = answer
@@ -109,14 +125,20 @@ class ImageLookup:
             heard_registries.add(registry)
         return answers
 
+    def _find_remaining_patience_s(self, registries: Iterable[str]) -> float:
+        """An image takes several requests, and each response is a sign of life."""
+        responses = (response for registry in registries if (response := self._registry.last_responses.get(registry)))
+        return max((heard_s + self._patience_s - time.monotonic() for heard_s, _ in responses), default=0.0)
+
     def _try_asking(self, image: str, ask: Callable[[Reference], Answer]) -> Answer | None:
         reference = Reference.read(image)
         if reference.registry in self._failed_registries:
             return None
         try:
             return ask(reference)
-        except (RefusedError, ProvisionError):  # this is about the one image
-            return None
-        except PiclusterError:
-            self._failed_registries.add(reference.registry)
+        except PiclusterError as error:
+            if not isinstance(error, UnansweredError):
+                self._errors.setdefault(reference.registry, str(error))
+            if not isinstance(error, (RefusedError, ProvisionError)):  # those are about the one image
+                self._failed_registries.add(reference.registry)
             return None

@@ -3,12 +3,14 @@
 import json
 import socket
 import threading
+import time
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 from picluster.cli.main import main
+from picluster.services.containers.image import Reference
 from picluster.services.system.image_lookup import ImageLookup
 from picluster.services.system.image_registry import ImageRegistry
 from tests.apps.compose.folder import HOME
@@ -17,7 +19,7 @@ from tests.apps.moves.test_docker_settings import OldMachine
 from tests.machines.support.image_server import digest
 
 INDEXES = {"both": ("amd64", "arm64"), "intel": ("amd64",), "old": ("amd64", "arm/v7")}
-STATUSES = {"private": 401, "blocked": 403}
+STATUSES = {"private": 401, "blocked": 403, "limited": 429}
 UNCHECKED = "were not checked"
 
 
@@ -99,7 +101,7 @@ def format_compose(image):
         ("both:2", "has no tag 2. Check the spelling"),
         (f"both@sha256:{'0' * 64}", "has no image sha256:"),
         ("private:1", "or it is private. Check its name, or add a line"),
-        ("intel:1", "intel:1 is not built for arm64. Use an image that is"),
+        ("intel:1", "intel:1 is not built for arm64, and no node has reported"),
         ("old:1", "old:1 is not built for arm64"),
         ("only-amd64:1", "only-amd64:1 is not built for arm64"),
     ],
@@ -107,7 +109,8 @@ def format_compose(image):
 def test_only_an_image_that_the_pis_can_get_has_a_check_mark(add, registry, image, words):
     assert json.loads(add("--json", "--dry-run", wiki=f"{registry.place}/{image}"))["survives"] is not bool(words)
     said = add(wiki=f"{registry.place}/{image}")
-    assert ("! wiki does not work on these Pis" if words else "✓ wiki can fail over") in said
+    verdict = "may not work" if "arm64" in words else "does not work"
+    assert (f"! wiki {verdict} on these Pis" if words else "✓ wiki can fail over") in said
     assert words in said
     assert UNCHECKED not in said
 
@@ -118,6 +121,7 @@ def test_only_an_image_that_the_pis_can_get_has_a_check_mark(add, registry, imag
         ({"pi1": "amd64", "pi2": "amd64"}, "intel:1", "✓ wiki"),
         ({"pi3": "amd64"}, "only-amd64:1", "✓ wiki"),
         ({"pi1": "arm64", "pi2": "armhf"}, "both:1", "is not built for armhf"),
+        ({"pi1": "arm64"}, "intel:1", "wiki does not work on these Pis"),
         ({"pi1": "arm64", "pi3": "armhf"}, "both:1", "✓ wiki"),
         ({"pi1": "armhf"}, "old:1", "✓ wiki"),
     ],
@@ -211,4 +215,28 @@ def test_what_the_docker_host_can_provide_is_not_doubted(registry, tmp_path, ima
     old.write("compose.yml", f"services: {{web: {{image: '{image}'}}}}")
     old.run(image=image)
     said = old.add()
-    assert ("does not work on these Pis" in said, UNCHECKED in said) == (is_doubted, False)
+    assert ("is not built for" in said, UNCHECKED in said) == (is_doubted, False)
+
+
+@pytest.mark.parametrize(("name", "reason"), [("limited", "docker login"), ("blocked", "403")])
+def test_a_registrys_refusal_is_passed_on(add, registry, name, reason):
+    said = add(wiki=f"{registry.place}/{name}:1")
+    assert (UNCHECKED in said, reason in said, "no response" in said) == (True, True, False)
+
+
+@pytest.mark.slow
+def test_each_response_of_a_slow_registry_renews_the_patience(registry, tmp_path):
+    registry.meet = lambda _name: time.sleep(1.2)  # this image takes three requests
+    image = f"{registry.place}/only-amd64:1"
+    assert ImageLookup(ImageRegistry(tmp_path), patience_s=3.5).list_architectures([image]) == {image: {"amd64"}}
+
+
+def test_a_registry_that_falls_silent_has_still_responded(registry, tmp_path):
+    client = ImageRegistry(tmp_path)
+    client.fetch_tag_digest(Reference.read(f"{registry.place}/both:1"))
+    ended = threading.Event()
+    registry.meet = lambda _name: ended.wait(60)
+    lookup = ImageLookup(client, patience_s=0.05)
+    assert lookup.list_architectures([f"{registry.place}/both:1"]) == {}
+    assert lookup.explain_failure(registry.place) == "it responded too slowly"
+    ended.set()

@@ -122,13 +122,14 @@ def _quote_sections(sections: str) -> list[str]:
 
 def _can_survive(app: str, proposal: Proposal) -> bool:
     services = services_named(proposal.inventory, app)
-    return app not in proposal.images.obstacles and can_survive_node_failure(proposal.inventory, app, services)
+    return proposal.images.are_usable(app) and can_survive_node_failure(proposal.inventory, app, services)
 
 
 def _describe_survival(app: str, proposal: Proposal, *, with_loss: bool = True) -> str:
     services = services_named(proposal.inventory, app)
     obstacle = proposal.images.obstacles.get(app, "")
-    return describe_survival(proposal.inventory, app, services, with_loss=with_loss, obstacle=obstacle)
+    doubt = proposal.images.doubts.get(app, "")
+    return describe_survival(proposal.inventory, app, services, with_loss=with_loss, obstacle=obstacle, doubt=doubt)
 
 
 def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -> str:
