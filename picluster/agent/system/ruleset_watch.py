@@ -40,6 +40,10 @@ QUIET_S = 0.1
 """Changes that follow each other within this time are judged together."""
 PATIENCE_S = 3.0
 """Podman deletes single rules at each stop of a container. The request waits so long then, and does not slow a restart."""
+PAUSES_S = (0.0, 0.0, 0.0, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
+"""How long the requests of a series wait. A restore may itself lead to the next deletion."""
+CALM_S = 10.0
+"""A series ends if nothing is deleted for so long after a request."""
 YIELD_S = 0.001
 """This thread has the agent's real-time priority, and must not keep a single core from it."""
 
@@ -68,6 +72,22 @@ class Deletions:
                 self.changed_tables.add(table)
             elif name.startswith(b"picluster_"):  # the service has written it anew, and must not start itself
                 self.changed_tables.discard(table)
+
+
+class Backoff:
+    """Delays requests that keep following each other."""
+
+    def __init__(self, delay_s: float) -> None:
+        self._delay_s = delay_s
+        self._count = 0
+        self._due_s = float("-inf")
+
+    def schedule(self, now_s: float) -> float:
+        """Return when the request for a deletion at this time is due."""
+        if now_s >= self._due_s:
+            self._count = min(self._count + 1, len(PAUSES_S) - 1) if now_s < self._due_s + CALM_S else 0
+            self._due_s = now_s + max(self._delay_s, PAUSES_S[self._count])
+        return self._due_s
 
 
 def watch_ruleset(run_dir: Path) -> None:
@@ -119,11 +139,13 @@ def _build_renewal_filter() -> bytes:
 
 def _request_after_deletions(netlink: Netlink, request: Path) -> None:
     due_s: float | None = time.monotonic()  # rules may have gone while no agent ran
+    # Containers that keep stopping must not delay the answer to a flush.
+    backoffs = {delay_s: Backoff(delay_s) for delay_s in (0.0, PATIENCE_S)}
     while True:
         if select.select([netlink], [], [], None if due_s is None else max(0.0, due_s - time.monotonic()))[0]:
             delay_s = read_changes(netlink)
             if delay_s is not None:
-                due_s = min(time.monotonic() + delay_s, due_s or float("inf"))
+                due_s = min(backoffs[delay_s].schedule(time.monotonic()), due_s or float("inf"))
         if due_s is not None and time.monotonic() >= due_s:
             due_s = None
             with suppress(OSError):  # the probes of the other nodes lead to the same request

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from picluster.agent.system.ruleset_watch import PATIENCE_S, open_notifications, read_changes
+from picluster.agent.system.ruleset_watch import PATIENCE_S, Backoff, open_notifications, read_changes
 from picluster.core.system.network.namespaces import NetworkNamespace
 
 pytestmark = pytest.mark.needs("root", "nft")
@@ -62,3 +62,18 @@ def test_no_size_of_the_rules_makes_the_service_start_itself(change):
         rules = "; ".join(["add rule ip picluster_old c ip saddr { 10.0.0.1, 10.0.0.3 } drop"] * count)
         flushes = "flush table ip picluster_old; flush table ip picluster_last"
         assert read_changes(change(f"{flushes}; {rules}; add rule ip picluster_last c drop")) is None
+
+
+@pytest.mark.parametrize("delay_s", [0.0, PATIENCE_S])
+def test_restores_that_cause_each_other_slow_down_to_one_a_minute(delay_s):
+    backoff = Backoff(delay_s)
+    now_s = 0.0
+    waits_s = []
+    for _ in range(20):
+        due_s = backoff.schedule(now_s)
+        assert due_s == now_s or backoff.schedule((now_s + due_s) / 2) == due_s
+        waits_s.append(due_s - now_s)
+        now_s = due_s + 1
+    assert waits_s == sorted(waits_s)
+    assert (waits_s[:3], waits_s[10:]) == ([delay_s] * 3, [60] * 10)
+    assert backoff.schedule(now_s + 10) == now_s + 10 + delay_s

@@ -3,15 +3,19 @@
 import os
 import random
 import shlex
+import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
 from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.inventory.files import read_inventory
 from picluster.provision.node_context import SourceFile
 from picluster.services.containers.install import build_unit
+from tests.patience import until
 from tests.support.rulesets import LIST_RULES, read_rules
 from tests.support.step_script import StepScript
 
@@ -202,3 +206,78 @@ def test_the_decoy_is_silent_while_podman_fails_to_restore_its_rules(tmp_path, n
     assert any("dport 7652" in line for line in node.observe()) == has_decoy
     node.run(f"{node.scripts.path} clean-up wiki")
     assert any("dport 7652" in line for line in node.observe())
+
+
+DOCKER = "iptables -N DOCKER-USER || :; iptables -I FORWARD -j DOCKER-USER; iptables -P FORWARD DROP"
+RELEASE_0_8 = (
+    "for way in -i -o; do for chain in DOCKER-USER FORWARD; do iptables -I $chain $way podman+ -j ACCEPT; done; done"
+)
+OWNER_RULES = {
+    "a drop": ["! -s 192.168.1.0/24 -j DROP"],
+    "Docker's return": ["! -s 192.168.1.0/24 -j DROP", "-j RETURN"],
+    "a list of senders": ["-s 192.168.1.0/24 -j RETURN", "-i eth0 -j DROP", "-j RETURN"],
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rules", OWNER_RULES)
+@pytest.mark.parametrize("history", ["docker owner load", "load docker owner", "docker owner 0.8.0", "docker 0.8.0 owner"])
+def test_the_owners_rules_for_docker_come_first(tmp_path, node, history, rules):
+    inventory = write_inventory(tmp_path)
+    own = [f"-A DOCKER-USER {rule}" for rule in OWNER_RULES[rules]]
+    commands = {"docker": DOCKER, "0.8.0": RELEASE_0_8, "owner": "; ".join(f"iptables {rule}" for rule in own)}
+    node.run("iptables -N ufw-reject-forward; iptables -A FORWARD -j ufw-reject-forward")
+    for step in history.split():
+        node.apply(inventory) if step == "load" else node.run(commands[step])
+    node.scripts.write_rules(inventory, "pi1")
+    for _ in range(2):
+        node.restore()
+        assert node.run("iptables -S DOCKER-USER").splitlines()[1:] == own
+        forward = [line.split()[-1] for line in node.run("iptables -S FORWARD").splitlines()[1:]]
+        assert forward == ["DOCKER-USER", "ACCEPT", "ACCEPT", "ufw-reject-forward"]
+
+
+@pytest.mark.slow
+def test_own_rules_come_back_while_podman_hangs(tmp_path, node):
+    """systemd starts no second run, so the one that waits has to answer the request."""
+    node.apply(write_inventory(tmp_path))
+    node.scripts.write("run/picluster-container.wiki")
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    node.scripts.stand_in("podman", f"cat {pipe}")
+    with ThreadPoolExecutor() as pool:
+        run = pool.submit(node.restore)
+        with pipe.open("w"):  # this waits for Podman's call, which then lasts until the pipe is closed
+            node.run("nft flush ruleset")
+            node.scripts.write(f"run/picluster/{FIREWALL_REQUEST}")
+            until(lambda: bool(node.list_private_ports()), "the private port has its rule")
+            assert not run.done()
+        run.result()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("call", "has_decoy"), [("container", True), ("network", False)])
+def test_a_restore_ends_although_podman_hangs(tmp_path, node, call, has_decoy):
+    node.apply(write_inventory(tmp_path))
+    node.scripts.write("run/picluster-container.wiki")
+    node.scripts.stand_in("podman", f'[ "$1" != {call} ] || sleep 600; echo wiki {os.getpid()} 1 10.88.0.5')
+    node.scripts.stand_in("nsenter", "exit 1")
+    node.scripts.stand_in("timeout", f'shift 2; exec {shutil.which("timeout")} 2 "$@"')
+    node.restore()
+    assert any("dport 7652" in line for line in node.observe()) == has_decoy
+
+
+@pytest.mark.slow
+def test_files_that_flush_all_rules_are_restored_beside_each_other(tmp_path, node):
+    names = ("one", "two")
+    for name in names:
+        tables = (f"table inet {table} {{\nchain c {{\naccept\n}}\n}}\n" for table in (name, f"{name}_more"))
+        (tmp_path / name).write_text(f"flush ruleset\n{''.join(tables)}")
+    unit = "".join(f"ExecStartPre=/usr/sbin/nft -f {tmp_path / name}\n" for name in names)
+    node.apply(write_inventory(tmp_path, DNS), files={"unit.conf": SourceFile(unit.encode(), 0o644)})
+    node.scripts.stand_in("systemctl")
+    assert node.restore()
+    node.run("nft delete table inet one")
+    assert [bool(node.restore()), bool(node.restore())] == [True, False]
+    assert node.run("nft list table inet one_more").count("accept") == 1
+    assert node.list_private_ports() == ["8080"]
