@@ -15,12 +15,14 @@ from picluster.inventory.apps import AppSource, apps_of, part_name
 from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Section
 from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.stored import SOURCE as INSTALLED_SOURCE
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.containers.option_checks import find_option_problems
 from picluster.services.name_service.dhcp import add_dhcp_settings
 from picluster.services.name_service.name_records import add_node_records
 from picluster.services.old_addresses import section as old_addresses
+from picluster.services.old_addresses.ports import explain_too_many_addresses
 from picluster.services.sections.placement_checks import check_placement
 from picluster.services.sections.reader import read_spec
 from picluster.services.sections.resolution import resolve_service
@@ -275,9 +277,11 @@ def add_services_to_inventory(root: Table, inventory: Inventory) -> Inventory:
         else setting
         for setting in inventory.settings
     )
-    return add_dhcp_settings(
-        replace(inventory, configuration=configuration, services=services, settings=settings), specs, sections
-    )
+    inventory = replace(inventory, configuration=configuration, services=services, settings=settings)
+    # A node's inventory may come from picluster 0.8.0, and `up` has to read it to replace it.
+    if root.findings.source != INSTALLED_SOURCE and (excess := explain_too_many_addresses(inventory)):
+        root.findings.add((old_addresses.KEY,), *excess)
+    return add_dhcp_settings(inventory, specs, sections)
 
 
 def amend_export(inventory: Inventory, exported: dict[str, Any]) -> None:

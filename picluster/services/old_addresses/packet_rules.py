@@ -16,9 +16,12 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, collapse_addresses
 
 from picluster.core.model.inventory import Inventory, Node, Role
+from picluster.errors import ProvisionError
 from picluster.services.firewall.rule_file import ALWAYS, Table, reserve_ports
 from picluster.services.old_addresses.ports import (
+    MOST_ADDRESSES,
     PassedPorts,
+    explain_too_many_addresses,
     find_floating,
     find_given_up_address,
     is_only_passed_on,
@@ -32,7 +35,6 @@ OLD = Table(TABLE)
 OLD_DOOR = Table("ip picluster_old_door")
 PRIVATE_NETWORKS = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")
 MARK_SHIFT = 24
-MOST_ADDRESSES = 15
 MARK_MASK = MOST_ADDRESSES << MARK_SHIFT
 """The bits of a mark that number the old address. Podman, Kubernetes and Tailscale use lower ones."""
 HANDED_TTL = 8
@@ -53,10 +55,12 @@ HOOKS = {
 def list_old_address_rules(inventory: Inventory, node: Node) -> Iterator[str]:
     if node.role is not Role.MEMBER and not find_given_up_address(inventory, node.name):
         return
+    if excess := explain_too_many_addresses(inventory):  # `up APP` mixes the inventory with what is installed
+        raise ProvisionError(". ".join(excess))
     passed = list_passed_ports(inventory)
     floating_addresses = (one for one in inventory.configuration.addresses if is_only_passed_on(inventory, one))
     remainders = {str(floating.address): inventory.node(floating.was) for floating in floating_addresses}
-    old_addresses = list(dict.fromkeys((*(ports.old_address for ports in passed), *remainders)))[:MOST_ADDRESSES]
+    old_addresses = list(dict.fromkeys((*(ports.old_address for ports in passed), *remainders)))
     if old_addresses:
         yield from _format_frame()
     for number, old in enumerate(old_addresses, start=1):

@@ -11,6 +11,8 @@ from picluster.services.links.peers import MovedPort, find_held_address, get_lin
 from picluster.services.old_addresses.section import WEB_PORTS, ListedPorts, get_old_addresses
 
 DISCARD_PORT = 9
+MOST_ADDRESSES = 15
+"""Packet marks have four bits for the number of an old address."""
 
 
 @frozen_dataclass
@@ -115,6 +117,24 @@ def list_old_addresses(inventory: Inventory) -> list[str]:
     of_apps = (get_links(service).old_address for service in inventory.services)
     floating = (str(one.address) for one in inventory.configuration.addresses if one.was or one.leads_to_sites)
     return sorted({*of_apps, *floating, *get_old_addresses(inventory).addresses} - {""})
+
+
+def list_served_addresses(inventory: Inventory) -> list[str]:
+    """Return the old addresses that need packet rules, because they forward ports or float."""
+    floating = (one for one in inventory.configuration.addresses if one.leads_to_sites or is_only_passed_on(inventory, one))
+    forwarding = (ports.old_address for ports in list_passed_ports(inventory))
+    return list(dict.fromkeys((*forwarding, *(str(one.address) for one in floating))))
+
+
+def explain_too_many_addresses(inventory: Inventory) -> tuple[str, str] | None:
+    """Return the problem and its fix if the packet rules cannot cover all old addresses."""
+    if (
+        len(list_old_addresses(inventory)) <= MOST_ADDRESSES
+        or len(served := list_served_addresses(inventory)) <= MOST_ADDRESSES
+    ):
+        return None
+    problem = f"{len(served)} old addresses float or forward ports, but at most {MOST_ADDRESSES} can"
+    return problem, f"Give up one such as {served[-1]}: delete the sections and old_address lines that name it"
 
 
 def can_do_without(inventory: Inventory, node: Node) -> bool:

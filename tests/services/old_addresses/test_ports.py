@@ -3,9 +3,10 @@
 import pytest
 
 from picluster.controller.old_addresses.edits import add_floating, remove_floating
-from picluster.errors import InventoryError
+from picluster.errors import InventoryError, ProvisionError
 from picluster.inventory import load
 from picluster.inventory.loader import list_inventory_warnings
+from picluster.inventory.stored import load_installed
 from picluster.services.old_addresses.packet_rules import list_old_address_rules
 from picluster.services.old_addresses.ports import list_passed_ports
 
@@ -134,3 +135,23 @@ def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
 def test_what_cannot_work_is_refused(tmp_path, text, mistake):
     with pytest.raises(InventoryError, match=mistake):
         read(tmp_path, text)
+
+
+FLOATING = '[addresses.old{0}]\naddress = "192.168.2.{0}"\n[old_addresses."192.168.2.{0}".ports]\n'
+FORWARDING = '[apps.app{0}]\ncompose = "compose.yml"\naddress = "192.168.1.{0}"\nold_address = "192.168.2.{0}"\n'
+
+
+@pytest.mark.parametrize("kinds", [[FLOATING], [FORWARDING], [FLOATING, FORWARDING]])
+def test_each_old_address_has_its_rules_or_the_inventory_is_refused(tmp_path, kinds):
+    *sections, last = (kinds[number % len(kinds)].format(number) for number in range(100, 116))
+    inventory = read(tmp_path, HOME + LIST + "".join(sections))
+    rules = "".join(list_old_address_rules(inventory, inventory.node("pi2")))
+    assert all(f"arriving ip daddr 192.168.2.{number} " in rules for number in range(100, 115))
+    with pytest.raises(InventoryError, match="16 old addresses"):
+        read(tmp_path, HOME + "".join(sections) + last)
+
+
+def test_too_many_old_addresses_on_a_node_can_be_read_but_not_installed_again():
+    inventory = load_installed(HOME + "".join(map(FLOATING.format, range(100, 116))))
+    with pytest.raises(ProvisionError, match="16 old addresses"):
+        list(list_old_address_rules(inventory, inventory.node("pi2")))
