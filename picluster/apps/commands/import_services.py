@@ -66,7 +66,8 @@ def run(options: ImportOptions) -> int:
     for service in replaced:
         editor.remove_path(("services", service.name))
     other_services = [service for service in inventory.services if service not in replaced]
-    imported = project.convert_to_services(_build_target(answers, node, address, other_services), path)
+    target = replace(_build_target(answers, node, address, other_services), subnet=inventory.subnet)
+    imported = project.convert_to_services(target, path)
     existing_volumes = parse_toml(normalize_toml_text(document.text), str(path)).get("volumes", {})
     text = format_imported_sections(imported, address, node, answers["address"] if is_new else "", existing_volumes)
     new_text = append_checked_sections(editor.text, str(path), text)
@@ -164,6 +165,7 @@ def _build_target(
         volumes={volume.name for volume in folders},
         first_container=choose_first_address(other_services),
         folders=folders,
+        address=answers["address"],
         own_ports=":" not in answers["address"],
         neighbours={("", name): address for name, address in neighbours.items()},
     )

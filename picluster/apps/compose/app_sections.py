@@ -15,7 +15,7 @@ from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.ports import describe_port_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
-from picluster.apps.compose.site_ports import find_home_network, select_door_ports
+from picluster.apps.compose.site_ports import find_home_network, find_subnet, select_door_ports
 from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.folder_keys import (
@@ -174,6 +174,7 @@ def _read_app(
     own_ports = ":" not in ip_address
     target = ConversionTarget(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
     target = replace(target, home=find_home_network(content.get("network"), ip_address) if own_ports else None)
+    target = replace(target, subnet=find_subnet(content.get("network")), address=ip_address)
     site_ports = tuple((service, port) for service, port in _list_site_targets(content) if service.partition("/")[0] == name)
     target = replace(target, main=table.read_string("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=read_images_beside(table.findings.source), part_images=_read_image_overrides(keys))

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Network
 from itertools import chain, count
 from typing import Protocol
 
@@ -85,7 +85,11 @@ class ConversionTarget:
     own_ports: bool = False
     """Whether ports can be open at the floating address alone."""
     home: IPv4Network | None = None
-    """The network of the home's devices, if it is known."""
+    """The network of the home's devices, or a guess at it."""
+    subnet: IPv4Network | IPv6Network | None = None
+    """The network that the inventory names. A port that is bound to an address outside it stays private."""
+    address: str = ""
+    """The floating IP address, if it is known."""
     shares: Collection[str] = ()
     """Folders that each node mounts."""
     container_address: Callable[[str], str] | None = None

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.draft import ServiceDraft, Stack
+from picluster.apps.compose.draft import ConversionTarget, ServiceDraft, Stack
 from picluster.apps.compose.network import find_port_address
 from picluster.apps.compose.section import Section
 from picluster.core.frozen import replace
@@ -22,13 +22,6 @@ from picluster.services.containers.option_reader import parse_port_numbers
 
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses to read, not to listen on
 DOCKER_NETWORKS = IPv4Network("172.16.0.0/12")
-PRIVATE_NETWORKS = (
-    DOCKER_NETWORKS,
-    *map(
-        ip_network, ("10.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16", "192.168.0.0/16", "fe80::/10", "fd7a:115c:a1e0::/48")
-    ),
-)
-"""Beside the home's own network, these have Docker's bridges and VPNs. The last is Tailscale's."""
 DISCOVERY_PORTS = {
     137: "Samba",
     1900: "SSDP",
@@ -49,18 +42,24 @@ EXAMPLE = 'Specify the host port and the container port, as in "8080:80"'
 
 def read_ports(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Add the entries of the service's `ports` to the draft, whether they have the short or the long syntax."""
+    entries = []
     for number, entry in enumerate(section.read_entries("ports")):
         path = (*section.path_of("ports"), str(number))
         if isinstance(entry, str):
             mapping, _, protocol = entry.partition("/")
             host_side, _, inside = mapping.rpartition(":")
             host, _, published = host_side.rpartition(":")
-            _add_port(stack, draft, path, (host, published, inside, protocol or "tcp"))
         else:
             entry.skip("name", "mode", "app_protocol")
             parts = (entry.read_text(key) or "" for key in ("host_ip", "published", "target", "protocol"))
             host, published, inside, protocol = parts
-            _add_port(stack, draft, path, (host, published, inside, protocol or "tcp"))
+        entries.append((path, host or find_port_address(path[1], stack), (published, inside, protocol or "tcp")))
+    open_ports = {port for _, host, port in entries if _is_open_to_the_home(host, stack.target)}
+    for path, host, port in entries:
+        # The floating address also takes the place of a second address, such as the machine's IPv6 or VPN address.
+        if port not in open_ports or _is_open_to_the_home(host, stack.target) or _is_within_the_machine(host):
+            _add_port(stack, draft, path, (host, *port))
+    draft.network = replace(draft.network, unmanaged_ports=tuple(dict.fromkeys(draft.network.unmanaged_ports)))
     draft.ports = list(dict.fromkeys(draft.ports))
 
 
@@ -107,23 +106,28 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
 def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports: PortRange) -> None:
     """Add the ports to the draft, no more open than the host's address has made them under Docker."""
     target = stack.target
-    host = host or find_port_address(path[1], stack)
     address = _parse_host_address(host)
     loopback = str(address) if address and address.is_loopback else ""
-    is_private = address is not None and _is_beside_the_home(address, target.home)
+    is_private = not loopback and not _is_open_to_the_home(host, target)
     has_site = (target.name, ports.number) in target.site_ports or ports.number in stack.list_site_ports(draft.name)
-    if (loopback or is_private) and (ports.count, ports.protocol) == (1, "tcp") and has_site:
+    if (loopback or is_private) and (ports.count, ports.protocol) == (1, "tcp") and has_site and target.own_ports:
         draft.ports.append(Port(ports.number, ports.inside))
         draft.private_ports.add(ports.number)
         return
     if loopback or is_private:
         site = f'{ADD_A_SITE} with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
-        fix = site if target.is_app else f"To reach it from a site or other machines, remove {host} from it"
+        fix = (
+            site
+            if target.is_app and (target.own_ports or not has_site)
+            else f"To reach it from a site or other machines, remove {host} from it"
+        )
         if ports.protocol != "tcp" or ports.inside == DNS:
             fix = f"To reach it from other machines, remove {host} from it"
+        if not target.subnet and isinstance(address, IPv4Address) and not _is_within_the_machine(host):
+            fix += f". If {host} is in your network, set subnet in [network] instead"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
         stack.notes.add_difference(path, f"it is open only to {callers}, not at the floating address", fix)
-        if is_private and address not in DOCKER_NETWORKS:
+        if not _is_within_the_machine(host):
             doubt = f"devices that reached port {ports.number} at {host} can no longer reach it. {fix}"
             stack.notes.verdict_warnings.append((Weight.DOUBTFUL, doubt))
         ports = replace(ports, at=loopback or GATEWAY)
@@ -147,9 +151,18 @@ def _parse_host_address(host: str) -> IPv4Address | IPv6Address | None:
     return None
 
 
-def _is_beside_the_home(address: IPv4Address | IPv6Address, home: IPv4Network | None) -> bool:
-    """Tell whether the address is a private one at which the home's devices did not reach the machine."""
-    return home is not None and address not in home and any(address in network for network in PRIVATE_NETWORKS)
+def _is_open_to_the_home(host: str, target: ConversionTarget) -> bool:
+    """Tell whether the home's devices are known to reach a port that is bound to this address."""
+    address = _parse_host_address(host)
+    if address is None:
+        return host in WILDCARD_ADDRESSES
+    is_at_home = str(address) == target.address or (target.subnet is not None and address in target.subnet)
+    return address.is_unspecified or (is_at_home and not address.is_loopback)
+
+
+def _is_within_the_machine(host: str) -> bool:
+    address = _parse_host_address(host)
+    return address is not None and (address.is_loopback or address in DOCKER_NETWORKS)
 
 
 def describe_port_clashes(services: Iterable[ServiceDraft]) -> Iterator[str]:

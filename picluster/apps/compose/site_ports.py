@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.ports import SSH
@@ -54,6 +54,14 @@ def read_unbuilt_middlewares(sections: Mapping[str, Section]) -> Iterator[Labell
         labels = section.peek().read_pairs("labels") if "build" in section else {}
         if middlewares := {key: value or "" for key, value in labels.items() if key.startswith("traefik.http.middlewares.")}:
             yield LabelledContainer("", name, name, middlewares)
+
+
+def find_subnet(section: object) -> IPv4Network | IPv6Network | None:
+    """Return the subnet that the section `[network]` names, if it is valid."""
+    subnet = section.get("subnet") if isinstance(section, dict) else None
+    with suppress(ValueError):
+        return ip_network(subnet, strict=False) if isinstance(subnet, str) else None
+    return None
 
 
 def find_home_network(section: object, floating_address: str) -> IPv4Network | None:

@@ -42,6 +42,7 @@ def judge_services(situation: EditSituation, successors: Mapping[Service, Servic
         yield from _judge_lease_change(situation, old, new, nodes)
         if new is not None:
             yield from _judge_port_handover(situation, old, new, nodes)
+            yield from _name_closed_ports(situation, old, new)
             yield from _judge_mount_changes(situation, old, new)
             yield from _judge_legacy_node_folders(situation, old, new, nodes)
             yield from _refuse_if_no_node_can_run(situation, old, new, nodes)
@@ -103,6 +104,39 @@ def _list_node_ports(situation: EditSituation, service: Service) -> set[str]:
     if service.answers_at and (sites := situation.asked.setting(Sites)):
         return {str(port) for port in (*HTTP_PORTS, *(site.listen for site in sites.sites if site.listen))}
     return {str(port) for port in service.ports if not port.at}
+
+
+def _name_closed_ports(situation: EditSituation, old: Service, new: Service) -> Iterator[Notice]:
+    """Yield a notice with the ports of an app that stay published, but become private.
+
+    This needs no edit: picluster 0.8.0 has opened some ports that Compose binds to an address outside the subnet.
+    """
+    private = _list_ports(new, is_open=False) - _list_ports(new, is_open=True)
+    if new.app and (closed := _list_ports(old, is_open=True) & private):
+        fix = "To keep a port open, remove its IP address in the Compose file"
+        if situation.asked.subnet is None:
+            fix += ", or set subnet in [network]"
+        yield Notice(f"{new.name} closes {join_unique_names(_format_ports(closed))} to your network. {fix}")
+
+
+def _format_ports(ports: set[tuple[int, str]]) -> Iterator[str]:
+    """Yield texts such as "8080/tcp", with consecutive ports as one range."""
+    for first, protocol in sorted(port for port in ports if (port[0] - 1, port[1]) not in ports):
+        last = first
+        while (last + 1, protocol) in ports:
+            last += 1
+        yield f"{first}/{protocol}" if first == last else f"{first}-{last}/{protocol}"
+
+
+def _list_ports(service: Service, *, is_open: bool) -> set[tuple[int, str]]:
+    """Return the number and protocol of each published port that the network reaches, or of each that it does not."""
+    if service.container is None:
+        return set()
+    door_ports = {(number, "tcp") for number in service.container.door_ports}
+    ports = {(port.number, port.protocol) for port in service.ports}
+    ranges = (one for one in service.container.network.unmanaged_ports if one.number and bool(one.at) != is_open)
+    in_ranges = {(one.number + offset, one.protocol) for one in ranges for offset in range(one.count)}
+    return in_ranges | (ports - door_ports if is_open else door_ports)
 
 
 def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -> Iterator[Finding]:

@@ -1,5 +1,7 @@
 """Which ports of a Compose file are opened, and to whom; also those that Traefik's labels name."""
 
+from ipaddress import IPv4Network
+
 import pytest
 
 from picluster.apps.compose.draft import ConversionTarget
@@ -8,10 +10,12 @@ from picluster.services.containers.podman_command import format_podman_options
 from tests.apps.compose.folder import converted, said, written_keys
 from tests.support.tables import cases
 
+SUBNET = IPv4Network("192.168.1.0/24")
+
 
 def app(keys):
     """A site names its port 8000."""
-    target = ConversionTarget("app", "", is_app=True, own_ports=True, site_ports=[("app", 8000)])
+    target = ConversionTarget("app", "", is_app=True, own_ports=True, site_ports=[("app", 8000)], subnet=SUBNET)
     return converted(f"services: {{web: {{image: a, {keys}}}}}", target=target)
 
 

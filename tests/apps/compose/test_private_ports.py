@@ -25,9 +25,10 @@ def publish(tmp_path, port, more=""):
 @pytest.mark.parametrize(
     ("host", "is_open"),
     [
-        *((host, True) for host in ("0.0.0.0", "192.168.1.11", "[::]", "[fd00::11]", "[::ffff:192.168.1.11]")),
+        *((host, True) for host in ("0.0.0.0", "192.168.1.11", "[::]", "[::0]", "[::ffff:192.168.1.11]")),
         *((host, False) for host in ("127.0.0.1", "127.0.0.2", "127.255.0.1", "[0:0:0:0:0:0:0:1]", "[::ffff:127.0.0.1]")),
         *((host, False) for host in ("172.17.0.1", "100.64.0.7", "169.254.0.7", "[fe80::7]", "[fd7a:115c:a1e0::7]")),
+        *((host, False) for host in ("25.1.2.3", "192.168.2.1", "[fd42:42:42::1]", "[2001:db8::1]", "vpn.example")),
     ],
 )
 def test_a_port_is_open_to_the_house_only_if_it_was(tmp_path, host, is_open, site):
@@ -35,6 +36,30 @@ def test_a_port_is_open_to_the_house_only_if_it_was(tmp_path, host, is_open, sit
     assert service.open_tcp_ports == (8080,) * is_open
     assert all(ports.at for ports in service.container.network.unmanaged_ports)
     assert not site or 8080 in service.tcp_ports, "the front door has to reach it"
+
+
+@pytest.mark.parametrize("site", ["", SITE])
+@pytest.mark.parametrize("subnet", ["", "192.168.1.0/24"])
+@pytest.mark.parametrize("address", ["192.168.1.60", "fd00::60"])
+def test_only_a_known_subnet_or_the_apps_own_address_opens_a_bound_port(tmp_path, address, subnet, site):
+    home = HOME.replace('subnet = "192.168.1.0/24"\n', f'subnet = "{subnet}"\n' * bool(subnet))
+    for host in ("127.0.0.1", "100.64.0.5", "25.1.2.3", "[fd42::1]", "192.168.2.1", "192.168.1.11", "192.168.1.60"):
+        text = home + APP.replace("192.168.1.60", address) + WEB + site
+        service = publish(tmp_path, f"{host}:8080:80").write({"home.toml": text}).services()["news"]
+        is_open = host == address or bool(subnet and host.startswith("192.168.1."))
+        assert service.open_tcp_ports == (8080,) * is_open, host
+        assert all(ports.at for ports in service.container.network.unmanaged_ports), host
+
+
+@pytest.mark.parametrize("site", ["", SITE])
+def test_a_port_at_the_homes_address_and_another_one_stays_open(tmp_path, site):
+    service = publish(tmp_path, "[fd00::11]:8080:80', '192.168.1.11:8080:80", site).services()["news"]
+    assert (service.open_tcp_ports, service.container.network.unmanaged_ports) == ((8080,), ())
+
+
+def test_a_port_at_two_private_addresses_is_published_once(tmp_path):
+    service = publish(tmp_path, "[fd42::1]:8080:80', '25.1.2.3:8080:80").services()["news"]
+    assert len(service.container.network.unmanaged_ports) == 1
 
 
 @pytest.mark.parametrize(
