@@ -130,7 +130,7 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
     ("keys", "says"),
     [
         ('ports: ["80"]', "Compose would choose any free port"),
-        ('ports: ["192.168.1.5:80:80"]', "it was open at 192.168.1.5 only"),
+        ('ports: ["192.168.1.5:80:80"]', "it is open only to containers on the same Pi"),
         ('restart: "no"', "restarts a service whenever it exits"),
         ("deploy: {replicas: 3}", "Compose starts 3 instances"),
         ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no /etc/timezone"),
