@@ -13,6 +13,7 @@ doc/os_customisation_formats.md). So the mechanism is read from the image itself
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Mapping
 
 from picluster.errors import ImageError
@@ -31,6 +32,10 @@ FIRST_BOOT = "init=/usr/lib/raspberrypi-sys-mods/firstboot"
 """The program that bookworm's kernel runs instead of init at the first boot."""
 PRESEED_PARAMETER = "rpi_preseed.config="
 UBUNTU_ROOT = "root=LABEL=writable"
+TRIXIE_RESIZE = "resize"
+BUILD_DATE = re.compile(rb"Raspberry Pi reference (\d{4}-\d\d-\d\d)")
+FIRST_RELIABLE_TRIXIE = b"2025-12-01"
+"""In earlier builds, cloud-init may start before the boot partition is mounted (canonical/cloud-init#6614)."""
 NEWER_IMAGE_ADVICE = "Use a newer image: `picluster image list` shows them"
 
 
@@ -57,6 +62,12 @@ def detect_mechanism(files: Mapping[str, bytes]) -> Mechanism:
     if has_cloud_init_files and FIRST_BOOT in parameters:
         raise ImageError(
             f"this image has two customisation mechanisms ({describe_boot_files(files)}). Use an official image"
+        )
+    build = BUILD_DATE.match(files.get(ISSUE, b""))
+    if has_cloud_init_files and TRIXIE_RESIZE in parameters and build and build[1] < FIRST_RELIABLE_TRIXIE:
+        raise ImageError(
+            f"this early trixie image may ignore its settings at the first boot ({describe_boot_files(files)}). "
+            f"{NEWER_IMAGE_ADVICE}"
         )
     if has_cloud_init_files:
         return Mechanism.UBUNTU if UBUNTU_ROOT in parameters else Mechanism.CLOUD_INIT

@@ -11,6 +11,8 @@ from tests.cards.cards import BOOKWORM, BOOKWORM_LINE, TRIXIE, TRIXIE_LINE, UBUN
 
 def test_the_boot_partition_says_which() -> None:
     assert detect_mechanism(TRIXIE) is Mechanism.CLOUD_INIT
+    assert detect_mechanism({**TRIXIE, "issue.txt": b"Raspberry Pi reference 2025-12-04\n"}) is Mechanism.CLOUD_INIT
+    assert detect_mechanism({**TRIXIE, "issue.txt": b"My own build\n"}) is Mechanism.CLOUD_INIT
     assert detect_mechanism(BOOKWORM) is Mechanism.SYSTEMD
     assert detect_mechanism(UBUNTU) is Mechanism.UBUNTU
 
@@ -29,8 +31,9 @@ def test_ubuntu_may_have_its_command_line_in_a_directory() -> None:
         ({"cmdline.txt": TRIXIE_LINE, "issue.txt": b"Raspberry Pi reference 2025-10-01\n"}, "Pi reference 2025-10-01"),
         ({"cmdline.txt": TRIXIE_LINE, "user-data": b"#cloud-config\n"}, "seen: cmdline.txt, user-data"),
         ({}, "seen: none"),
+        ({**TRIXIE, "issue.txt": b"Raspberry Pi reference 2025-11-24\n"}, "Pi reference 2025-11-24"),
     ],
-    ids=["preseed", "preseed by command line", "both", "first trixie", "half a seed", "empty"],
+    ids=["preseed", "preseed by command line", "both", "first trixie", "half a seed", "empty", "early cloud-init"],
 )
 def test_what_cannot_be_served_is_refused_with_what_was_seen(files: dict[str, bytes], says: str) -> None:
     with pytest.raises(ImageError, match=r".") as caught:
