@@ -91,9 +91,6 @@ def _read_volume_entries(section: Section, draft: ServiceDraft, stack: Stack) ->
     """Add each entry of the service's `volumes` to the draft, whether it has the short or the long syntax."""
     for number, entry in enumerate(section.read_entries("volumes")):
         path = (*section.path_of("volumes"), str(number))
-        if len(stack.volumes) > MOST_VOLUMES:
-            stack.notes.add_mistake(path, f"the file has more than {MOST_VOLUMES} volumes", "Split it into several files")
-            stack.notes.raise_if_any()
         if isinstance(entry, str):
             source, target, options = _parse_short_syntax(entry)
             if entry.startswith(":"):
@@ -101,6 +98,9 @@ def _read_volume_entries(section: Section, draft: ServiceDraft, stack: Stack) ->
             _add_mount(draft, stack, path, (source, target, options))
         else:
             _read_long_syntax(entry, draft, stack, path)
+        if len(stack.volumes) > MOST_VOLUMES:
+            stack.notes.add_mistake(path, f"the file has more than {MOST_VOLUMES} volumes", "Split it into several files")
+            stack.notes.raise_if_any()
 
 
 def _parse_short_syntax(text: str) -> tuple[str, str, tuple[str, ...]]:

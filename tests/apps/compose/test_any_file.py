@@ -190,7 +190,7 @@ def many(pattern, number):
     ("text", "says"),
     [
         (f"services: {{{many('s{}: {{image: a}}', 101)}}}", "more than 100 services"),
-        (f"services: {{a: {{image: a, volumes: [{many('./{0}:/{0}', 300)}]}}}}", "more than 200 volumes"),
+        (f"services: {{a: {{image: a, volumes: [{many('./{0}:/{0}', 201)}]}}}}", "more than 200 volumes"),
         (f"x-a: &a {{image: a, dns: [{many('{}', 200)}]}}\nservices: {{{many('s{}: *a', 99)}}}", "more than 10_000 values"),
         (f"x-a: &a {'a' * 30_000}\nservices: {{a: {{image: a, command: [{many('*a', 99)}]}}}}", "2_000_000 characters"),
     ],
@@ -199,3 +199,8 @@ def many(pattern, number):
 def test_a_file_that_grows_without_bound_is_refused(text, says):
     with pytest.raises(InventoryError, match=says):
         converted(text)
+
+
+def test_a_file_at_the_documented_limits_is_accepted():
+    assert len(converted(f"services: {{{many('s{}: {{image: a}}', 100)}}}").services) == 100
+    assert len(converted(f"services: {{a: {{image: a, volumes: [{many('./{0}:/{0}', 200)}]}}}}").volumes) == 200
