@@ -108,16 +108,17 @@ class AgentEnd:
         return False
 
     def _open_gate(self, make_gate: MakeGate, until_ns: dict[str, int]) -> None:
-        """Let these services send packets until their leases end. After a kernel error the gate is no longer used.
+        """Let these services send packets until their leases end. Those without a control group of version 2 are left out.
 
-        Services without a control group of version 2 are left out.
+        The gate is given up only if the kernel has never accepted its rules: without renewals, they drop all packets.
         """
         groups = {name: group for name in until_ns if (group := self._processes.get_v2_group(name))}
         try:
             self._gate = self._gate or make_gate()
             self._gate.open(groups, until_ns)
         except (KernelError, OSError):
-            self._make_gate = None  # docs/guides/services.md describes what is not covered then
+            if self._gate is None or not self._gate.has_worked:
+                self._make_gate = None  # docs/concepts/data-safety.md describes what is not covered then
 
     def answers(self) -> list[Answer]:
         """Return the answers that wait at the socket, without blocking. Invalid datagrams are skipped."""

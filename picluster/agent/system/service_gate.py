@@ -59,6 +59,9 @@ class ServiceGate:
         self._installed_groups: dict[str, tuple[int, int]] = {}
         """The control group of each service in the rules: id and level."""
         self._until_ns: dict[str, int] = {}
+        self._has_failed = False
+        self.has_worked = False
+        """Whether the kernel has ever accepted the rules."""
         try:
             self._netlink = Netlink(NETLINK_NETFILTER)
         except OSError as error:
@@ -77,16 +80,18 @@ class ServiceGate:
                 existing_groups[name] = (group_path.stat().st_ino, level)
         self._until_ns.update((name, until_ns[name]) for name in existing_groups)
         try:
-            if any(self._installed_groups.get(name) != group for name, group in existing_groups.items()):
+            if self._has_failed or not existing_groups.items() <= self._installed_groups.items():
                 self._installed_groups |= existing_groups
                 self._netlink.commit(encode_batch(*self._build_table_messages(now)))
+                self._has_failed = False
+                self.has_worked = True
             elif existing_groups:
                 try:
                     self._renew_leases(existing_groups, now)
                 except FileNotFoundError:  # another program has flushed the ruleset
                     self._netlink.commit(encode_batch(*self._build_table_messages(now)))
         except OSError as error:
-            self._installed_groups.clear()
+            self._has_failed = True
             raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error
 
     def remove(self) -> None:

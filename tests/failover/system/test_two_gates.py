@@ -3,18 +3,22 @@
 import json
 import re
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 
 import pytest
 
+from picluster.agent.system.executor_socket import AgentEnd
 from picluster.agent.system.service_gate import ServiceGate
+from picluster.core.model.executor_messages import Hold, Task
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
     NETLINK_NETFILTER,
     NFPROTO_INET,
     delete_table,
     encode_batch,
+    new_table,
     read_generation,
 )
 from picluster.failover.system.gate import Gate, KnownGeneration, Moment
@@ -114,3 +118,51 @@ def test_leases_that_are_renewed_together_take_one_transaction_and_end_as_if_alo
     assert joint[:4] == alone[:4]
     assert joint[5] == alone[5]
     assert [transactions[number] for number in (1, 2, 3, 5)] == [1, 1, 2, 1]
+
+
+class UnreliableGate(ServiceGate):
+    """The kernel rejects its transactions while `is_failing`. All services are in one control group."""
+
+    is_failing = False
+
+    def open(self, _groups, until_ns):
+        super().open(dict.fromkeys(until_ns, (Path("/"), 1)), until_ns)
+
+    def _build_lease_messages(self, names, now):
+        return [*super()._build_lease_messages(names, now), *[new_table(NFPROTO_INET, "t" * 300)] * self.is_failing]
+
+
+@pytest.mark.needs("root", "nft")
+@isolated
+def test_one_error_neither_silences_the_services_for_good_nor_frees_them() -> None:
+    def hold(name, lease_s):
+        until_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + lease_s * 1_000 * MS
+        agent.ask(Hold(name, until_ns, (Task(name, f"{name}.service"),)))
+
+    def read_timeout_s(name):
+        listing = subprocess.check_output(["nft", "--json", "list", "set", "inet", "picluster-services", name])
+        return json.loads(listing)["nftables"][1]["set"]["elem"][0]["elem"]["timeout"]
+
+    gate = UnreliableGate()
+    with tempfile.TemporaryDirectory() as folder:
+        agent = AgentEnd(Path(folder), Path(folder, "none"), lambda: gate)
+        hold("diary", 1_000)
+        hold("home", 1_000)
+        gate.is_failing = True
+        hold("home", 2_000)
+        gate.is_failing = False
+        hold("home", 5_000)
+        assert read_timeout_s("home") > 4_000
+        assert 0 < read_timeout_s("diary") <= 1_000
+
+
+@pytest.mark.needs("root", "nft")
+@isolated
+def test_the_rules_of_a_hundred_apps_with_three_containers_each_are_restored() -> None:
+    names = [f"app{number:029}" for number in range(300)]
+    until_ns = dict.fromkeys(names, time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS)
+    services = ServiceGate()
+    for _ in range(2):
+        subprocess.run(["nft", "flush", "ruleset"], check=True)
+        services.open(dict.fromkeys(names, (Path("/"), 1)), until_ns)
+        assert subprocess.check_output(["nft", "list", "ruleset"]).count(b" drop\n") == len(names)
