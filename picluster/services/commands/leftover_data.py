@@ -95,7 +95,8 @@ def describe_card_usage(volume: Volume, traces_by_node: TracesByNode) -> Iterato
             if file.partition(".")[0] == volume.name:
                 yield f"{format_size(size_mb * MEGABYTE)} on {node}"
         if not volume.is_copied and node in volume.nodes and volume.path in traces.filled_bytes:
-            yield f"{format_size(traces.filled_bytes[volume.path])} in {volume.path} on {node}"
+            size = traces.filled_bytes[volume.path]  # 0 if measuring took too long
+            yield f"{format_size(size) if size else 'files'} in {volume.path} on {node}"
 
 
 def find_deletable_folder(volume: Volume, inventory: Inventory) -> str:
