@@ -47,7 +47,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
 
 def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
     """Return the facts that a node always reports, and those that `question` asks for, as the JSON form of `Facts`."""
-    packages = DpkgRecords(node)
+    packages = DpkgRecords(node, may_fail=True)
     agent = _summarise_agent(ask_status(node))
     return {
         **_read_system_facts(node, packages),

@@ -19,7 +19,7 @@ LOCKS = (
 JOURNAL = "/var/lib/dpkg/updates"
 """Contains files with numeric names while dpkg works, and after an interruption."""
 COMPLETE_STATES = {"installed", "config-files", "not-installed"}
-QUERY_FORMAT = "${db:Status-Status}\t${Package}\t${Version}\t${Architecture}\n"
+QUERY_FORMAT = r"${db:Status-Status}\t${Package}\t${Version}\t${Architecture}\n"
 FLOCK = "hhqqi4x"
 """struct flock (64-bit offsets): type, whence, start, length, pid."""
 
@@ -27,9 +27,13 @@ FLOCK = "hhqqi4x"
 class DpkgRecords:
     """dpkg's records at the time of this object's creation."""
 
-    def __init__(self, node: Node) -> None:
-        """Read the state of all packages with one call of `dpkg-query`."""
-        lines = (node.commands.ask("dpkg-query", "--show", f"--showformat={QUERY_FORMAT}") or "").splitlines()
+    def __init__(self, node: Node, *, may_fail: bool = False) -> None:
+        """Read the state of all packages with one call of `dpkg-query`. Raises CommandFailed.
+
+        With `may_fail`, there are no records then, so that a damaged or unsupported system can still be examined.
+        """
+        command = ("dpkg-query", "--show", f"--showformat={QUERY_FORMAT}")
+        lines = (node.commands.ask(*command) or "").splitlines() if may_fail else node.commands.run(*command)
         self._records = [line.split("\t") for line in lines if line.count("\t") == 3]
         self._journal = node.locate(JOURNAL)
 
@@ -62,9 +66,10 @@ class DpkgRecords:
 
 
 def list_packages_to_reinstall(node: Node) -> list[str]:
-    """Return the packages whose unpacking was interrupted, as `name:architecture`. dpkg refuses to configure them."""
-    flags = node.commands.ask("dpkg-query", "--show", "--showformat=${db:Status-Eflag} ${Package}:${Architecture}\n")
-    return [line.split()[1] for line in (flags or "").splitlines() if line.startswith("reinstreq ")]
+    """Return the packages whose unpacking was interrupted, as `name:architecture`. dpkg refuses to configure them.
+    Raises CommandFailed."""
+    lines = node.commands.run("dpkg-query", "--show", r"--showformat=${db:Status-Eflag} ${Package}:${Architecture}\n")
+    return [line.split()[1] for line in lines if line.startswith("reinstreq ")]
 
 
 def describe_dpkg_lock_holder(node: Node) -> str:

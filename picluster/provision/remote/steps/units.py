@@ -146,8 +146,9 @@ def _query_fresh_unit(context: StepContext, name: str) -> tuple[dict[str, str], 
 
 
 def _query_unit(node: Node, name: str) -> dict[str, str]:
-    """Return systemd's properties of one unit, or those of a missing unit if systemd does not answer."""
-    return query_units(node, [name]).get(name) or dict(UNKNOWN)
+    """Return systemd's properties of one unit. Raises CommandFailed if systemd does not answer: the unit may be running."""
+    lines = node.commands.run("systemctl", "show", PROPERTIES, "--", name, most_s=60.0)
+    return {**UNKNOWN, **dict(line.split("=", 1) for line in lines if "=" in line)}
 
 
 def _choose_enable_verbs(properties: dict[str, str], enabled: bool | None) -> list[str]:
