@@ -77,3 +77,33 @@ def test_a_copy_that_fails_does_not_bring_deleted_files_back(tmp_path):
     pi.write({"new.yaml": None, "90-NM-cable.yaml": None})
     pi.run("before")
     assert list(pi.read()) == ["90-NM-wi fi.yaml"]
+
+
+DAMAGE = {"zeros": "\0" * 9, "zeros at the end": "pass\0\0\0\0\0", "zeros in front": "\0\0\0\0word\n", "cut short": "pass"}
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+def test_a_damaged_file_is_restored_and_never_replaces_its_copy(tmp_path, damage):
+    pi = Pi(tmp_path)
+    for _ in range(2):
+        pi.run("before")
+        pi.write({"90-NM-wi fi.yaml": DAMAGE[damage]})
+    pi.run("before", "after")
+    assert pi.read() == SETTINGS
+
+
+def test_zeros_are_neither_saved_nor_restored(tmp_path):
+    pi = Pi(tmp_path)
+    pi.run("before")
+    pi.write({"90-NM-wi fi.yaml": "\0" * 9, "90-NM-cable.yaml": ""})
+    (tmp_path / "copies/90-NM-cable.yaml").write_text("\0" * 6)
+    pi.run("after", "before")
+    assert pi.read() == {**SETTINGS, "90-NM-cable.yaml": ""}
+
+
+def test_a_file_that_the_owner_has_shortened_stays_so(tmp_path):
+    pi = Pi(tmp_path)
+    pi.run("before", "after")
+    pi.write({"90-NM-wi fi.yaml": "pass"})
+    pi.run("before", "after", "before")
+    assert pi.read()["90-NM-wi fi.yaml"] == "pass"

@@ -16,6 +16,8 @@ from picluster.core.model.serialization import to_plain
 from picluster.core.system.durable import write_durably
 from picluster.errors import BackupError
 
+CIPHER_BLOCK_BYTES = 16
+
 
 class Records:
     """The node's records of backups, in one file for all services and repositories."""
@@ -76,10 +78,19 @@ def _copy_for_companion(records: Path, shared: Path) -> None:
     temporary_path.replace(shared)
 
 
-def list_cluster_files() -> list[str]:
-    """Return the paths of the files on this node that hold the encrypted inventory and secrets of the cluster."""
-    first_part = Path(CLUSTER_FILES)
-    return [str(path) for path in sorted(first_part.parent.glob(f"{first_part.name}*"))]
+def list_cluster_files(first_part: Path = Path(CLUSTER_FILES)) -> list[str]:
+    """Return the paths of the files on this node that hold the encrypted inventory and secrets of the cluster.
+
+    Return none if a power cut has emptied one, left zeros in it or cut a block of the cipher short: a recovery takes them
+    from the newest backup that has them.
+    """
+    paths = sorted(first_part.parent.glob(f"{first_part.name}*"))
+    try:
+        parts = [path.read_bytes() for path in paths]
+    except OSError:
+        return list(map(str, paths))  # restic reports it
+    is_whole = all(part and bytes(CIPHER_BLOCK_BYTES) not in part for part in parts)
+    return list(map(str, paths)) if is_whole and sum(map(len, parts)) % CIPHER_BLOCK_BYTES == 0 else []
 
 
 def read_repository_credentials() -> str:

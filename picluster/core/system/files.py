@@ -44,10 +44,15 @@ def create_file(path: Path, text: str, mode: int) -> None:
 
 def replace_file(path: Path, data: bytes) -> Path:
     """Replace a file's content, and keep the old file beside it; returns the old file's path. Raises OSError, and then
-    nothing has changed."""
+    nothing has changed.
+
+    A file that a power cut has emptied, or that ends in zeros, does not replace an earlier old file.
+    """
     path = path.resolve()  # replace the target of a symbolic link, not the link
     old = path.with_name(path.name + OLD_SUFFIX)
-    _write_atomically(old, path.read_bytes(), path)
+    content = path.read_bytes()
+    if content[-4:].strip(b"\0") or not old.exists():  # a character of UTF-32 has up to three zeros
+        _write_atomically(old, content, path)
     _write_atomically(path, data, path)
     return old
 

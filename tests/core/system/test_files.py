@@ -254,3 +254,21 @@ def test_where_it_cannot_be_written_nothing_has_changed(tmp_path: Path) -> None:
     assert names(tmp_path) == ["cluster.toml", "cluster.toml.old"]
     with pytest.raises(FileNotFoundError):
         replace_file(tmp_path / "missing", b"new")
+
+
+@pytest.mark.parametrize("damaged", [b"", bytes(4_096), b"goo" + bytes(100)])
+def test_a_damaged_file_does_not_replace_its_backup(tmp_path, damaged):
+    path = tmp_path / "known_hosts"
+    path.write_bytes(b"good")
+    old = replace_file(path, b"better")
+    path.write_bytes(damaged)
+    replace_file(path, b"new")
+    assert (path.read_bytes(), old.read_bytes()) == (b"new", b"good")
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le"])
+def test_the_zeros_of_a_wide_encoding_are_no_damage(tmp_path, encoding):
+    path = tmp_path / "home.toml"
+    path.write_bytes(b"first")
+    replace_file(path, wide := "second\n".encode(encoding))
+    assert replace_file(path, b"third").read_bytes() == wide
