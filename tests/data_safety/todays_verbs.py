@@ -22,6 +22,7 @@ from picluster.inventory.stored import StoredInventory
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.edit_steps import AwaitRestores
 from picluster.provision.remote.edits import folders
+from picluster.provision.remote.edits.holdings import RECORDS
 from picluster.provision.versions import CONSENT, Version
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
 from picluster.volumes.system.btrfs import VolumeFiles
@@ -42,6 +43,7 @@ class TodaysVerbs(Verbs):
     def __init__(self, home, say):
         super().__init__(home, say)
         home.admits = self._admits
+        self._has_marker = False
 
     def _admits(self, pi, service):
         paths = {volume.name: volume.path for volume in list_uncopied_volumes([service], pi.name)}
@@ -51,7 +53,11 @@ class TodaysVerbs(Verbs):
         return DataStamps(pi.node, lambda volume: pi.holding(volume).lineage.identity, CopiedAtOnce(pi.at(PLACE)))
 
     def up(self, *arguments, **more):
-        return super().up(*arguments, **{"expects_data": bool(self.home.oracle.last), **more})
+        """The owner uses a computer without the marker of data, except if no card with a record of any is left."""
+        is_all_new = all(pi.is_dead or not pi.at(RECORDS).exists() for pi in self.home.pis.values())
+        is_done = super().up(*arguments, **{"expects_data": self._has_marker and is_all_new, **more})
+        self._has_marker |= is_done
+        return is_done
 
     def accept_version(self, service):
         for pi in self.home.agents:

@@ -70,11 +70,16 @@ class FolderNeeds:
 
     def may_be_in_backups(self, volume: Volume) -> bool:
         """Return whether a surviving backup may have earlier data of the volume, even if no node knows of such data."""
+        has_had_data = self.expects_data or any(map(_knows_of_data, self.seen.values()))
+        return has_had_data and self.has_surviving_repository(volume)
+
+    def has_surviving_repository(self, volume: Volume) -> bool:
+        """Return whether the volume's backups, if it had any, are in a place that was not on a replaced card."""
         backup = self.inventory.backup
         is_repository_gone = backup is None or (
             not backup.also and backup.node in self.seen and not self.seen[backup.node].inventory
         )
-        return self.expects_data and not is_repository_gone and self._is_backed_up(volume)
+        return not is_repository_gone and self._is_backed_up(volume)
 
     def assess_folder(self, node: str, volume: Volume) -> tuple[Source, Need | None]:
         """Return the data that the volume's folder has on the node, and the data that it must have (None: any). The node
@@ -159,3 +164,13 @@ class FolderNeeds:
 
     def _list_services_using(self, volume: Volume) -> list[Service]:
         return [service for service in self.inventory.services if volume in service.volumes]
+
+
+def _knows_of_data(holdings: Holdings) -> bool:
+    """Return whether the node has a replica, a record or a note which shows that the cluster has had data."""
+    needs = (need for by_path in (holdings.needs or {}, *holdings.others_needs.values()) for need in by_path.values())
+    return (
+        bool(holdings.copies or holdings.awaited)
+        or any(record.had_data for record in holdings.records.values())
+        or any(not need.is_guess for need in needs)
+    )

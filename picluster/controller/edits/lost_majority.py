@@ -2,6 +2,8 @@
 
 Their records of the current replicas are gone. A Pi that was off meanwhile still takes its own replica for the newest, and
 would start the app on it as soon as the new cards give it a majority, even if a backup is newer.
+
+If that Pi is silent, the others look like those of a new cluster. Only it can tell the difference, so both are refused.
 """
 
 from __future__ import annotations
@@ -28,10 +30,16 @@ def refuse_lost_majority(situation: EditSituation) -> Iterator[Refusal]:
         blank = [node for node in seen if name not in seen[node].records and name not in seen[node].copies]
         survivors = [node for node in volume.nodes if node not in blank]
         blank_voters = [node for node in voters if node in blank]
-        is_uncertain = survivors and {*blank} & {*volume.nodes} and is_majority(blank_voters, voters)
-        if volume.is_copied and is_uncertain and needs.may_be_in_backups(volume):
-            reason = (
-                f"most voters ({join_unique_names(blank_voters)}) have no record of {name}, "
-                f"so a backup may be newer than its replica on {join_unique_names(survivors)}"
-            )
-            yield Refusal(RefusalCode.MAJORITY_LOST, name, reason, "To set up the new cards, run: picluster recover")
+        is_uncertain = volume.is_copied and {*blank} & {*volume.nodes} and is_majority(blank_voters, voters)
+        if not (is_uncertain and needs.has_surviving_repository(volume)):
+            continue
+        reason = f"most voters ({join_unique_names(blank_voters)}) have no record of {name}"
+        if needs.may_be_in_backups(volume):
+            if survivors:  # otherwise the app waits for `recover`: see `node_notes`
+                reason += f", so a backup may be newer than its replica on {join_unique_names(survivors)}"
+                yield Refusal(RefusalCode.MAJORITY_LOST, name, reason, "To set up the new cards, run: picluster recover")
+        elif silent := [node for node in (*voters, *volume.nodes) if node not in seen]:
+            names = join_unique_names(silent)
+            reason += f", and only {names}, which did not answer, can tell whether it has had data"
+            way = f"If this cluster is new, turn on {names}, or add [backup] later. Otherwise, run: picluster recover"
+            yield Refusal(RefusalCode.MAJORITY_LOST, name, reason, way)

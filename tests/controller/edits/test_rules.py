@@ -58,7 +58,7 @@ class EditInClone(Edit):
 
 
 class NewCards(Edit):
-    """The cluster has had data, and these Pis have new cards."""
+    """The cluster has had data, which this computer does not know, and these Pis have new cards."""
 
     def __init__(self, *names, more='[backup]\nto = "rest:https://nas.home/home"', voters=NAMES, is_recovery=False, **keys):
         super().__init__(App(more=f"{more}\n[quorum]\nvoters = {list(voters)}", **keys), more=more)
@@ -70,7 +70,7 @@ class NewCards(Edit):
         seen = {
             name: Holdings() if name in self._names else replace(one, copies=copies[name]) for name, one in now.seen.items()
         }
-        return replace(now, seen=seen, expects_data=True, is_recovery=self._is_recovery)
+        return replace(now, seen=seen, is_recovery=self._is_recovery)
 
 
 class EditInOldCopy(Edit):
@@ -209,7 +209,8 @@ REFUSED = {
     RefusalCode.OUTDATED_COPY: {"an app is missing": (EditInOldCopy(COPIED), "would remove [services.new]. Bring")},
     RefusalCode.MAJORITY_LOST: {
         "the survivor is on": (NewCards("pi2", "pi3"), "newer than its replica on pi1. To set up the new cards, run"),
-        "the survivor is off": (NewCards("pi2", "pi3").given(off=["pi1"]), "most voters (pi2 and pi3) have no record"),
+        "the survivor is off": (NewCards("pi2", "pi3").given(off=["pi1"]), "only pi1, which did not answer, can tell"),
+        "the last old voter is off": (NewCards("pi1", "pi2").given(off=["pi3"]), "only pi3, which did not answer"),
     },
     RefusalCode.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Change [volumes.data] back to what it was"),
@@ -236,6 +237,7 @@ def test_an_edit_is_refused(code, edit, told):
         "no replica is left": NewCards("pi1", "pi2"),
         "all cards are new": NewCards(*NAMES),
         "no backups": NewCards("pi2", "pi3", more=""),
+        "no backups, and a Pi is off": NewCards("pi2", "pi3", more="").given(off=["pi1"]),
         "no other Pi could have written": NewCards("pi2", "pi3", nodes=("pi1",)),
         "the new Pis get their first votes": NewCards("pi2", "pi3", voters=["pi1"]),
         "in a recovery": NewCards("pi2", "pi3", is_recovery=True),
