@@ -72,7 +72,7 @@ def record_settings(
     if lacking := [node for node in nodes if on_nodes[node.name] != for_nodes]:
         outcomes = send_quietly(pool, lacking, NoteAppliedSettings(who, for_nodes), RECORD_S)
         stored = {name: for_nodes for name, outcome in outcomes.items() if outcome.ok}
-    if for_copy != copy.last and (stored or for_nodes in on_nodes.values()):
+    if (for_copy != copy.last or copy.secrets_name) and (stored or for_nodes in on_nodes.values()):
         folder.store(for_copy)
     return stored
 

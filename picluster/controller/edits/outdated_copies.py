@@ -1,8 +1,12 @@
 """Finds out whether this copy of the inventory's folder would undo what was applied from another copy.
 
-Each run leaves a digest of each setting on the nodes, and among its own secrets, which are not under version control. A
-setting is *unseen* if the nodes' digest is neither the one that this copy applied last, nor the one that it has now. So a
-copy may go back to any earlier state of its own, and one that was brought up to date needs no further step.
+Each run leaves a digest of each setting on the nodes. A copy that has another value has either edited the setting, or missed
+a change. It is an edit if the copy has had the nodes' value, and otherwise the setting is *unseen*. The nodes remember how
+far each copy has come, and a copy keeps a record among its secrets. So a copy may go back to any earlier state of its own.
+
+Secrets travel separately from the inventory, so a record from another copy proves less: it allows a value that the nodes
+have never had, but no removal and no earlier value. The inventory has no revision number, because a CI job would never
+commit it, and because undoing an edit with git would undo the number too.
 """
 
 from __future__ import annotations
@@ -10,7 +14,7 @@ from __future__ import annotations
 import enum
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
 from typing import Any
@@ -22,6 +26,9 @@ Digests = Mapping[str, str]
 """The digest of each setting, by `[SECTION]`, a tab and the key; or by the words for a file, such as `the image nginx`."""
 
 UPDATE_ADVICE = "Bring this copy and its secrets up to date. To undo those changes instead, run: picluster up --overwrite"
+BACKUP_PASSWORD = "the backup password"  # noqa: S105  the name of a setting
+MOST_COPIES = 32
+"""How many names of copies the nodes remember, since each CI job may have another. A forgotten copy has its own record."""
 
 
 class IfOutdated(enum.Enum):
@@ -40,6 +47,12 @@ class AppliedSettings:
     who: str = ""
     when: str = ""
     digests: Digests = field(default_factory=dict)
+    changed: Mapping[str, int] = field(default_factory=dict)
+    """The serial number of each setting's last change. 0.8.0 stores neither this nor the following fields."""
+    earlier: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The digests that each setting has had before."""
+    copies: Mapping[str, int] = field(default_factory=dict)
+    """The last serial number at which a copy had missed nothing, by `LocalCopy.name` and `LocalCopy.secrets_name`."""
 
     def describe_origin(self) -> str:
         return f"{self.who} changed the Pis from another copy of this folder, last on {self.when}"
@@ -49,7 +62,15 @@ def read_applied_settings(text: str) -> AppliedSettings:
     """A missing or damaged record counts as none: the other nodes have it too, and a copy without one has seen nothing."""
     with suppress(ValueError, TypeError, KeyError):
         fields = json.loads(text)
-        return AppliedSettings(int(fields["serial"]), str(fields["who"]), str(fields["when"]), dict(fields["digests"]))
+        return AppliedSettings(
+            int(fields["serial"]),
+            str(fields["who"]),
+            str(fields["when"]),
+            dict(fields["digests"]),
+            {name: int(serial) for name, serial in dict(fields.get("changed", {})).items()},
+            {name: list(digests) for name, digests in dict(fields.get("earlier", {})).items()},
+            {name: int(serial) for name, serial in dict(fields.get("copies", {})).items()},
+        )
     return AppliedSettings()
 
 
@@ -63,20 +84,61 @@ class LocalCopy:
     asked: AppliedSettings
     """What the run installs, without a serial number. With `up NAME`, most of it comes from the Pis."""
     if_outdated: IfOutdated = IfOutdated.STOP
+    name: str = ""
+    """Stands for the computer and the folder."""
+    secrets_name: str = ""
+    """Stands for the record that came with the secrets, the same in each CI job. Empty if this copy wrote `last`."""
+    is_last_foreign: bool = False
+    """Whether `last` is missing, or was written by another copy or another CI job."""
 
     def choose_newest(self, on_nodes: Iterable[AppliedSettings]) -> AppliedSettings:
         """Return the newest record. Two copies may have used one number, each while other nodes were off."""
-        return max((self.last, *on_nodes), key=lambda record: (record.serial, record.digests != self.last.digests))
+        records = (*on_nodes, self.last)
+        newest = max(records, key=lambda record: (record.serial, record.digests != self.last.digests, len(record.changed)))
+        alike = (record for record in records if (record.serial, record.digests) == (newest.serial, newest.digests))
+        return replace(newest, copies=dict(sorted(pair for record in alike for pair in record.copies.items())))
 
     def list_unseen(self, newest: AppliedSettings) -> list[str]:
         names = {**newest.digests, **self.last.digests, **self.own}
+        likely_serial = self._estimate_serial(newest)
         return [
             name
             for name in names
-            if newest.digests.get(name) not in (self.last.digests.get(name), self.own.get(name))
+            if not self._has_seen(name, newest, likely_serial)
             # Without a file or a pinned image, a run leaves that of the Pis alone, or fails for that reason.
             and (not is_file(name) or (name in newest.digests and name in self.own))
         ]
+
+    def _has_seen(self, name: str, newest: AppliedSettings, likely_serial: int) -> bool:
+        installed = newest.digests.get(name)
+        changed = newest.changed.get(name, 0)
+        is_in_record = self.last.digests.get(name) == installed
+        if self.own.get(name) == installed or (is_in_record and not self.is_last_foreign):
+            return True
+        if name == BACKUP_PASSWORD:
+            return False  # a copy that lacks it makes a new one, which opens no backup
+        was_here = changed <= newest.copies.get(self.name, -1)
+        if self._goes_back(name, newest):
+            return was_here and self.is_last_foreign  # an old record of its own means that the folder is from a backup
+        return was_here or is_in_record or changed <= likely_serial
+
+    def _goes_back(self, name: str, newest: AppliedSettings) -> bool:
+        """Tell whether this copy lacks the setting, or has a value that the nodes had before."""
+        return not self.own.get(name) or self.own[name] in newest.earlier.get(name, ())
+
+    def _estimate_serial(self, newest: AppliedSettings) -> int:
+        """Return how far a copy has come that is used for the first time, or -1 if nothing shows that.
+
+        It has got as far as the last change of the inventory that it has, or as the last run with the same stored secrets.
+        """
+        if not self.secrets_name or self.name in newest.copies:
+            return -1
+        serials = (
+            serial
+            for name, serial in newest.changed.items()
+            if not is_file(name) and self.own.get(name) == newest.digests.get(name) and not self._goes_back(name, newest)
+        )
+        return max((newest.copies.get(self.secrets_name, -1), *serials))
 
     def list_undone_subjects(self, newest: AppliedSettings) -> list[str]:
         """Return the sections and files whose unseen settings this run would undo."""
@@ -101,8 +163,23 @@ class LocalCopy:
         unseen = [] if self.if_outdated is IfOutdated.OVERWRITE else self.list_unseen(newest)
         digests = _take_over(self.asked.digests, newest.digests, unseen)
         author = newest if unseen else self.asked
-        for_nodes = newest if digests == newest.digests else replace(author, serial=newest.serial + 1, digests=digests)
-        return for_nodes, replace(for_nodes, digests=_take_over(digests, self.last.digests, unseen))
+        for_nodes = newest if digests == newest.digests else _record_change(newest, author, digests)
+        if not unseen:
+            own = dict.fromkeys(filter(None, (self.name, self.secrets_name)), for_nodes.serial)
+            others = sorted((pair for pair in newest.copies.items() if pair[0] not in own), key=lambda pair: -pair[1])
+            for_nodes = replace(for_nodes, copies=dict(others[: MOST_COPIES - len(own)]) | own)
+        before = self.own if self.is_last_foreign else self.last.digests
+        return for_nodes, replace(for_nodes, digests=_take_over(digests, before, unseen))
+
+
+def _record_change(newest: AppliedSettings, author: AppliedSettings, digests: Digests) -> AppliedSettings:
+    serial = newest.serial + 1
+    names = [name for name in {**newest.digests, **digests} if digests.get(name) != newest.digests.get(name)]
+    replaced = {
+        name: sorted({*newest.earlier.get(name, ()), newest.digests[name]}) for name in names if name in newest.digests
+    }
+    changed = {**newest.changed, **dict.fromkeys(names, serial)}
+    return AppliedSettings(serial, author.who, author.when, digests, changed, {**newest.earlier, **replaced}, newest.copies)
 
 
 def digest_inventory(text: str) -> Digests:

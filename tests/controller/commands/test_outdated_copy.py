@@ -2,13 +2,14 @@
 
 import shutil
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from picluster.cli.main import main
 from picluster.controller.cluster import config_push
 from picluster.controller.commands import membership_editor
-from picluster.controller.plan.commands.local_copy import APPLIED
+from picluster.controller.plan.commands.local_copy import APPLIED, record_restored_folder
 from picluster.core.system.files import create_file
 from picluster.failover.wire import Keyring
 from picluster.provision.commands.ssh_session import NodeConnector
@@ -139,7 +140,7 @@ def test_recover_names_what_it_may_undo_and_still_has_a_plan(home, is_current, h
         home.pis.machines[name].reached = False
     code, output = home.run(home.laptop, "recover --dry-run")
     assert (code, "pi1 will vote alone" in output, "The recovery may undo" in output) == (0, True, not is_current), output
-    assert ("the cluster key" in output, "[nodes.pi4]" in output) == (not is_current, not is_current and has_record)
+    assert ("the cluster key" in output, "[nodes.pi4]" in output) == (not is_current, not is_current)
 
 
 def test_edits_after_recover_on_a_new_computer_are_its_own(home, monkeypatch):
@@ -155,3 +156,30 @@ def test_edits_after_recover_on_a_new_computer_are_its_own(home, monkeypatch):
         home.pis.machines[name].reached = True
     (home.laptop / "home.toml").write_text(HOME.replace("[nodes.pi5]", ""))
     assert home.run(home.laptop, "key rotate")[0] == 0
+
+
+def test_an_old_inventory_is_noticed_although_the_secrets_were_copied(home):
+    home.change("node remove pi4")
+    shutil.copytree(home.desk / "home.secrets", home.laptop / "home.secrets", dirs_exist_ok=True)
+    assert home.run(home.laptop, "node add pi5")[0] == 2
+    assert "pi4" not in home.pis.machines["pi1"].inventory.node_names
+
+
+def test_jobs_with_stored_secrets_change_a_setting_one_after_another(home):
+    for lease_ms in (500, 600, 700):
+        job = shutil.copytree(home.laptop, home.laptop.with_name(f"job{lease_ms}"))
+        (job / "home.toml").write_text(f"{HOME}\n[failover]\nlease_ms = {lease_ms}\n")
+        code, output = home.run(job, "node add pi4")
+        assert code == 0, output
+
+
+@pytest.mark.parametrize("is_current", [True, False])
+def test_a_restored_folder_may_be_edited_at_once_unless_its_backup_is_old(home, is_current):
+    if not is_current:
+        home.change("node remove pi4")
+    (home.laptop / "home.secrets" / APPLIED).unlink()
+    path = home.laptop / "home.toml"
+    record_restored_folder(SimpleNamespace(path=path, secrets=open_secrets(path)))
+    path.write_text(HOME.replace("[nodes.pi5]", ""))
+    code, output = home.run(home.laptop, "key rotate")
+    assert (code, "bring back [nodes.pi4]" in output) == ((0, False) if is_current else (2, True)), output

@@ -12,7 +12,7 @@ from picluster.controller.plan.commands.local_copy import APPLIED, LocalFolder
 from picluster.core.system.files import create_file
 from picluster.errors import ProvisionError
 from picluster.failover.wire import Keyring
-from picluster.provision.node_context import Material
+from picluster.provision.node_context import BackupMaterial, Material
 from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
@@ -34,6 +34,8 @@ EXTRA = '[services.extra]\nunit = "extra.service"\nrun = "everywhere"\n'
 
 
 class Desk:
+    password = b""
+
     def __init__(self, house, folder, app):
         self.house, self.folder, self.app, self.images = house, folder, app, {"docker.io/example/app:1": "sha256:1"}
 
@@ -53,6 +55,7 @@ class Desk:
         secrets = open_secrets(path)
         files = read_service_files(parsed(app.text), path, secrets)
         material = Material(b"", app.text.encode(), "", {}, "", service_files=files.files, service_secrets=files.secrets)
+        material = replace(material, backup=BackupMaterial(password=self.password))
         folder = LocalFolder(secrets, parsed(app.text), self.app.text.encode(), material, lambda: self.images, if_outdated)
         return "".join(refusal.reason for refusal in self.house.up(app, folder=folder, **options).refusals)
 
@@ -136,15 +139,28 @@ def test_a_repair_continues_from_an_old_copy(desks):
     assert "tool.conf" in ben.up()
 
 
-def test_a_copy_without_a_record_passes_only_if_it_has_what_the_pis_have(desks):
+def test_a_copy_without_a_record_may_edit_a_setting_if_it_shows_that_it_had_its_last_value(desks):
     anna, ben = desks
+    anna.edit(keep="30 s")
+    anna.up()
     (ben.folder / "home.secrets" / APPLIED).unlink()
+    assert ben.up()
     ben.edit(keep="1 min")
     assert ben.up()
-    ben.app = anna.app
+    anna.edit(memory_mb=100)
+    anna.up()
+    ben.edit(memory_mb=100)
     assert ben.up() == ""
-    ben.edit(keep="1 min")
-    assert ben.up() == ""
+
+
+def test_a_new_backup_password_does_not_replace_that_of_the_pis(desks, monkeypatch):
+    """Each job makes one, since the stored secrets are older than `[backup]`."""
+    anna, job = desks
+    monkeypatch.setenv("CI", "true")
+    for password, is_refused in ((b"first", False), (b"second", True), (b"first", False)):
+        shutil.copytree(anna.folder, job.folder, dirs_exist_ok=True)
+        job.password = password
+        assert job.up().endswith("would change the backup password") == is_refused
 
 
 def test_one_pi_with_the_record_is_enough(desks):

@@ -14,6 +14,7 @@ from picluster.controller.recovery.commands import lost_controller
 from picluster.controller.recovery.system.controller_files import unpack_controller_files
 from picluster.errors import BackupError
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.secrets import Secrets
 from picluster.services.install.seed_archives import NOT_BROUGHT
 from tests.controller.shells import Answering, Heard
 from tests.support.tables import cases
@@ -84,9 +85,9 @@ def test_the_files_of_the_last_up_replace_those_of_the_backup(tmp_path, monkeypa
         return Answering(program=run)
 
     @contextmanager
-    def open_session(*_arguments):
+    def open_session(path, *_arguments):
         with NodePool(log_in, Heard().prompts()) as pool:
-            yield SimpleNamespace(pool=pool)
+            yield SimpleNamespace(pool=pool, path=path, secrets=Secrets(path.with_suffix(".secrets")))
 
     for name, own in on_pis.items():
         (tmp_path / name).write_bytes(encrypt_with_password(pack(text=own), PASSWORD))
@@ -96,3 +97,4 @@ def test_the_files_of_the_last_up_replace_those_of_the_backup(tmp_path, monkeypa
     monkeypatch.setattr(lost_controller, "open_session", open_session)
     assert lost_controller.restore_controller_files(str(tmp_path), tmp_path).read_text() == text
     assert (tmp_path / "home.secrets" / HAD_DATA).exists(), "up must not begin empty on new cards"
+    assert "[nodes.pi3]" in (tmp_path / "home.secrets/applied.json").read_text(), "the first edit must count as one"

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 import io
 import json
+import os
 import re
 import tarfile
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
+from pathlib import Path
 
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.edits.guard import ANSWER_S, record_settings
 from picluster.controller.edits.outdated_copies import (
+    BACKUP_PASSWORD,
     UPDATE_ADVICE,
     AppliedSettings,
     Digests,
@@ -61,7 +65,7 @@ class LocalFolder:
         files = _digest_files(self.secrets, self._list_files())
         own = {**_digest_text(self.own_text), **files}
         asked = _describe_run({**_digest_text(self.material.inventory_text), **files})
-        return LocalCopy(_read_last(self.secrets), own, asked, self.if_outdated)
+        return replace(_read_copy(self.secrets), own=own, asked=asked, if_outdated=self.if_outdated)
 
     def store(self, applied: AppliedSettings) -> None:
         _store_last(self.secrets, applied)
@@ -71,6 +75,8 @@ class LocalFolder:
         pinned = self.get_pinned_images()
         yield CLUSTER_KEY, self.material.cluster_key
         yield f"the receivers in {RECEIVERS}", _read_secret(self.secrets, RECEIVERS)
+        if self.material.backup.password:
+            yield BACKUP_PASSWORD, self.material.backup.password
         for service in self.inventory.services:
             for path, name in service.files:
                 if name in files:
@@ -96,9 +102,10 @@ class _FolderWithoutFiles:
     def read(self) -> LocalCopy:
         secrets = self.session.secrets
         key = _digest_files(secrets, [(CLUSTER_KEY, secrets.read_cluster_key())])
-        copy = LocalCopy(_read_last(secrets), {}, AppliedSettings())
+        copy = _read_copy(secrets)
         files = {name: digest for name, digest in copy.choose_newest(self.on_nodes).digests.items() if is_file(name)}
-        own = _digest_text(read_for_nodes(self.session.path)[1]) | {name: copy.last.digests.get(name, "") for name in files}
+        known = {} if copy.is_last_foreign else copy.last.digests
+        own = _digest_text(read_for_nodes(self.session.path)[1]) | {name: known.get(name, "") for name in files}
         return replace(copy, own=own | key, asked=_describe_run(_digest_text(self.text) | files | key))
 
     def store(self, applied: AppliedSettings) -> None:
@@ -134,12 +141,9 @@ def compare_before_recovery(
     inventory, text = installed.merge_into(owner_inventory, own_text)
     copy = _FolderWithoutFiles(session, text, on_nodes).read()
     newest = copy.choose_newest(on_nodes)
-    if newest == copy.last:
+    if newest.digests == copy.last.digests and not copy.is_last_foreign:
         return []
-    with suppress(PiclusterError):  # `up` reports a missing file later, when the majority is back
-        material = prepare_material(session, inventory, text, lambda _text: None, dry_run=True)
-        images = open_container_images(session.path, lambda _text: None).notes
-        copy = LocalFolder(session.secrets, inventory, own_text, material, lambda: images, IfOutdated.CONTINUE).read()
+    copy = _read_with_files(session, inventory, text, own_text) or copy
     if not dry_run:
         _store_last(session.secrets, replace(copy, asked=newest).build_records(newest)[1])
     if not (subjects := copy.list_undone_subjects(newest)):
@@ -148,6 +152,22 @@ def compare_before_recovery(
         f"! {newest.describe_origin()}. This copy is missing the changes to {', '.join(subjects)}.",
         "  The recovery may undo them. If you still have that copy, bring this one and its secrets up to date first.",
     ]
+
+
+def record_restored_folder(session: Session) -> None:
+    """Note what a folder from a backup has, so that the owner's first edits are told from changes that it has missed."""
+    inventory, text = read_for_nodes(session.path)
+    copy = _read_with_files(session, inventory, text, text)
+    _store_last(session.secrets, AppliedSettings(digests=copy.own if copy else _digest_text(text)))
+
+
+def _read_with_files(session: Session, inventory: Inventory, text: bytes, own_text: bytes) -> LocalCopy | None:
+    """Return None if a file is missing, which `up` reports later."""
+    with suppress(PiclusterError):
+        material = prepare_material(session, inventory, text, lambda _text: None, dry_run=True)
+        images = open_container_images(session.path, lambda _text: None).notes
+        return LocalFolder(session.secrets, inventory, own_text, material, lambda: images, IfOutdated.CONTINUE).read()
+    return None
 
 
 def _digest_text(text: bytes) -> dict[str, str]:
@@ -164,13 +184,50 @@ def _describe_run(digests: Digests) -> AppliedSettings:
     return AppliedSettings(0, identify_controller(), time.strftime("%Y-%m-%d at %H:%M %Z"), digests)
 
 
-def _read_last(secrets: Secrets) -> AppliedSettings:
-    return read_applied_settings(_read_secret(secrets, APPLIED).decode(errors="replace"))
+def _list_folder_names(folder: Path) -> list[str]:
+    """Return the name by which the nodes know this copy, and then those that last if it is moved or the computer is renamed.
+
+    Each CI job may run on another machine, so there the path alone counts.
+    """
+    computer = "CI" if _is_ci_job() else identify_controller()
+    folder = folder.resolve()
+    names = [f"{computer} {folder}"]
+    if inode := folder.stat().st_ino:  # some network drives have none
+        names += [f"{computer} {inode}", f"{folder} {inode}"]
+    return [_digest_name(os.fsencode(name)) for name in names]
+
+
+def _is_ci_job() -> bool:
+    return os.environ.get("CI", "").lower() not in ("", "0", "false")
+
+
+def _digest_name(name: bytes) -> str:
+    return hashlib.sha256(name).hexdigest()[:16]
+
+
+def _read_copy(secrets: Secrets) -> LocalCopy:
+    """Return who this copy is, and its record. One of 0.8.0 does not say who wrote it, and counts as the copy's own."""
+    content = _read_secret(secrets, APPLIED)
+    names = _list_folder_names(secrets.directory.parent)
+    writer = set()
+    with suppress(ValueError, TypeError, KeyError):
+        writer = {*json.loads(content)["folder"]}
+    is_own = not writer.isdisjoint(names) and not _is_ci_job()
+    last = read_applied_settings(content.decode(errors="replace"))
+    is_from_earlier_release = bool(last.serial) and not writer
+    return LocalCopy(
+        last,
+        {},
+        AppliedSettings(),
+        name=names[0],
+        secrets_name="" if is_own else _digest_name(content),
+        is_last_foreign=_is_ci_job() or not (is_own or is_from_earlier_release),
+    )
 
 
 def _store_last(secrets: Secrets, applied: AppliedSettings) -> None:
     path = secrets.directory / APPLIED
-    text = json.dumps(asdict(applied)) + "\n"
+    text = json.dumps({**asdict(applied), "folder": _list_folder_names(secrets.directory.parent)}) + "\n"
     try:
         if path.exists():
             replace_file_without_backup(path, text.encode())

@@ -9,6 +9,7 @@ from pathlib import Path
 from picluster.backup.inventory import KINDS
 from picluster.backup.places import CLUSTER_FILES
 from picluster.controller.commands.generated_secrets import record_that_cluster_had_data
+from picluster.controller.plan.commands.local_copy import record_restored_folder
 from picluster.controller.recovery.commands.survey import ASK_S
 from picluster.controller.recovery.system.controller_files import archive_in_repository, unpack_controller_files
 from picluster.core.console.dialogue import ask_at_terminal as typed
@@ -63,6 +64,9 @@ def restore_controller_files(place: str, folder: Path) -> Path:
         if len(node_archives := fetch_archives_from_nodes(path)) == 1:
             unpack_controller_files(_decrypt_archive(node_archives.pop(), password), folder, archive)
         record_that_cluster_had_data(path)
+        inventory = read_for_nodes(path)[0]
+        with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
+            record_restored_folder(session)
     except OSError as error:
         raise PiclusterError(f"{error.filename} cannot be written: {error.strerror}") from error
     return path
