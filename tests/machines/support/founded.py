@@ -11,6 +11,7 @@ tests, however that ends. So plays with clusters of one size go to the same work
 
 from __future__ import annotations
 
+import json
 import subprocess
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -72,6 +73,9 @@ class Kept:
     def lay_out(self, world: FreshWorld) -> None:
         """The controller's part."""
         _unpack(self._controller, world.directory)
+        record = world.directory / "desk/home.secrets/applied.json"
+        fields = json.loads(record.read_text())
+        record.write_text(json.dumps({**fields, "folder": []}))  # it is the same desk, and no second copy
 
     def write_card(self, name: str, home: Path) -> None:
         _unpack(self._cards[name], home)
