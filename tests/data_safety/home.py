@@ -166,10 +166,12 @@ class Pi:
         return False
 
     def ask(self, *words, **_):
-        return {"du": "4\t.", "findfs": str(self.disk) if self.is_plugged else None}[words[0]]
+        return {"findfs": str(self.disk) if self.is_plugged else None}[words[0]]
 
     def run(self, *words, **_):
         match words:
+            case ("du", *_):
+                return ["4\t."]
             case ("systemctl", "stop", unit):
                 self.running = {name: service for name, service in self.running.items() if service.unit != unit}
             case ("cp", *_, source, target):

@@ -121,10 +121,12 @@ class Pi:
         return any(self.at(file.read_text().partition("ConditionPathExists=!")[2].strip()).exists() for file in drop_ins)
 
     def ask(self, *words, **_):
-        return {"du": "4\t.", "findfs": str(self.at(f"/disks/{words[1].rpartition('-')[2]}"))}[words[0]]
+        return {"findfs": str(self.at(f"/disks/{words[1].rpartition('-')[2]}"))}[words[0]]
 
     def run(self, *words, **_):
         match words:
+            case ("du", *_):
+                return ["4\t."]
             case ("systemctl", "stop", unit) if self.running and self.running[0].unit == unit:
                 self.running = None
             case ("systemctl", "enable", *_, unit):

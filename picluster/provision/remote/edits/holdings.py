@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.edits import earlier_images, folders
 from picluster.provision.remote.edits.copies import find_newest_data
 from picluster.provision.remote.edits.places import (
@@ -115,8 +117,13 @@ def _list_copies(folder: Path) -> dict[str, dict[str, Any]]:
 
 def _measure_used_bytes(node: Node, path: str) -> int:
     """Return the disk usage of a folder by `du`, or 0 if that cannot be found out quickly."""
-    output = node.commands.ask("du", "-sxk", f"{node.locate(path)}/", most_s=MEASURE_S)
-    return int(output.split()[0]) * 1024 if output else 0
+    lines: Sequence[str]
+    try:
+        lines = node.commands.run("du", "-sxk", f"{node.locate(path)}/", most_s=MEASURE_S)
+    except CommandFailed as failure:  # du also fails if the app deletes a file meanwhile, but has counted all others
+        lines = failure.lines
+    totals = (line.partition("\t")[0] for line in lines)
+    return next((int(total) * 1024 for total in totals if total.isdecimal()), 0)
 
 
 def _measure_free_bytes(node: Node, path: str) -> int:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from picluster.provision.remote.edits.holdings import collect_holdings
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.steps.apt import remove_packages, repair_dpkg
@@ -37,3 +38,9 @@ def test_a_step_fails_with_its_query(node, case):
 def test_a_node_whose_dpkg_fails_can_still_be_examined(node):
     node.play("dpkg-query", FAILING)
     assert collect_facts(node.node(), {})["architecture"] == ""
+
+
+def test_a_folder_is_measured_although_a_file_vanishes_meanwhile(node):
+    node.put("/srv/data/file", "text")
+    node.play("du", "import sys\nprint('du: cannot access: No such file', file=sys.stderr)\nprint('2048\\t/x')\nsys.exit(1)")
+    assert collect_holdings(node.node(), ["/srv/data"])["filled"] == {"/srv/data": 2048 * 1024}
