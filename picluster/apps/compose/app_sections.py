@@ -27,7 +27,12 @@ from picluster.apps.mounts.folder_keys import (
     warn_of_single_node_folders,
     warn_of_split_folders,
 )
-from picluster.apps.mounts.layer_volumes import build_layer_volume_keys, can_keep_layer, place_layers
+from picluster.apps.mounts.layer_volumes import (
+    build_layer_volume_keys,
+    can_keep_layer,
+    place_layers,
+    warn_of_ignored_volume_keys,
+)
 from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Container,
@@ -121,6 +126,8 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
             sections["volumes", volume] = build_layer_volume_keys(
                 volume, {"keep": DEFAULT_KEEP}, draft.keys, nodes, is_only_volume=not draft.folders.volume_folders
             )
+        volumes = [keys for (kind, _), keys in sections.items() if kind == "volumes"]
+        warn_of_ignored_volume_keys(draft.table, draft.keys, volumes)
         for (kind, name), keys in sections.items():
             named_sections = expanded.get(kind, {})
             if isinstance(named_sections, dict) and name not in named_sections:

@@ -8,6 +8,7 @@ from typing import Any
 
 from picluster.core.model.containers import Container
 from picluster.inventory.service_spec import MountSpec, ServiceSpec
+from picluster.inventory.value_reader import Table
 from picluster.services.layers.places import LAYER_FOLDERS, LAYER_VOLUMES, STORED_TARGET
 from picluster.volumes.inventory import DURATION
 
@@ -33,6 +34,21 @@ def build_layer_volume_keys(
     if DURATION.fullmatch(str(app.get("keep"))):
         keys["keep"] = app["keep"]
     return keys | {key: app[key] for key in ("size", "was") if key in app and is_only_volume}
+
+
+def warn_of_ignored_volume_keys(table: Table, app: Mapping[str, Any], volumes: Collection[Mapping[str, Any]]) -> None:
+    """Warn of the keys in the app's section that none of its own `volumes` has received.
+
+    A duration in `keep` is left alone: `add` writes one for each app, in case `up` finds a volume in an image.
+    """
+    for key in ("keep", "size", "disks"):
+        is_usual = key == "keep" and DURATION.fullmatch(str(app.get(key)))
+        if key not in app or is_usual or any(keys.get(key) == app[key] for keys in volumes):
+            continue
+        problem = "it has no effect while the app mounts nothing from a volume of its own"
+        problem += "".join(f". The files in its containers are copied every {keys['keep']}" for keys in volumes)
+        fix = "Mount the folder with its data, or delete the line. Volumes that an image declares count from the first up"
+        table.warn(key, problem, fix)
 
 
 def place_layers(specs: Sequence[ServiceSpec], names: Collection[str], own_volume: str, spare: str) -> list[ServiceSpec]:

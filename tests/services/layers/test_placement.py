@@ -8,7 +8,7 @@ from picluster.backup.places import list_backed_up_services
 from picluster.inventory import load
 from picluster.inventory.apps import find_service_with_data
 from picluster.inventory.export import export_inventory_json
-from picluster.inventory.files import read_for_nodes, read_inventory
+from picluster.inventory.files import read_for_nodes, read_inventory, read_with_warnings
 from tests.apps.compose.folder import HOME
 
 APP = '[apps.news]\ncompose = "news"\naddress = "192.168.1.60"\nnodes = ["pi1", "pi2"]\n'
@@ -44,6 +44,35 @@ def test_each_container_has_a_place_that_it_does_not_mount(tmp_path, web, app, p
     for service in read(tmp_path, web, app).services:
         volume, folder = service.locate_layer_files()
         assert (volume.path, " ".join(volume.nodes), folder) == (path, nodes, f"_layers/{service.name}/current/files")
+
+
+SHAPES = {
+    "mounts": (WEB, ""),
+    "no mounts": ("image: a", ""),
+    "no layers": ("image: a", 'disposable = ["/"]\n'),
+    "its whole volume": (WEB, 'volumes = { a = "news" }\n'),
+    "in another volume": (WEB, 'volumes = { a = "big/a" }\n'),
+    "another whole volume": (WEB, 'volumes = { a = "big" }\n'),
+}
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("line", ['keep = "every write"', 'keep = "here"', 'size = "2 GB"', 'disks = { pi1 = "SERIAL" }'])
+def test_a_key_for_the_volume_either_has_an_effect_or_is_reported(tmp_path, shape, line):
+    web, keys = SHAPES[shape]
+    app = APP.replace('"pi1", "pi2"', '"pi1"') if "here" in line else APP
+    other = '\n[volumes.big]\nnodes = ["pi1", "pi2"]\nkeep = "60 s"\n' * ("big" in keys)
+    without, given = (read(tmp_path, web, app + keys + more + other) for more in ("", line))
+    has_effect = [service.volumes for service in given.services] != [service.volumes for service in without.services]
+    key = f"apps.news.{line.split()[0]}"
+    assert [warning.key for warning in read_with_warnings(tmp_path / "home.toml").warnings].count(key) == (not has_effect)
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_the_keep_that_add_writes_is_never_reported(tmp_path, shape):
+    web, keys = SHAPES[shape]
+    read(tmp_path, web, f'{APP}{keys}keep = "60 s"\n[volumes.big]\nnodes = ["pi1", "pi2"]\nkeep = "60 s"')
+    assert "apps.news.keep" not in [warning.key for warning in read_with_warnings(tmp_path / "home.toml").warnings]
 
 
 @pytest.mark.parametrize(
