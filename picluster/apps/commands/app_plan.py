@@ -81,15 +81,8 @@ def plan_app(
     name = presets.get("name") or _propose_app_name(whole_project, inventory)
     project, tool_notes = leave_out_tools(whole_project)
     _refuse_existing_app(inventory, name, project, path)
-    target = ConversionTarget(
-        name,
-        "",
-        is_app=True,
-        part_images=facts.images,
-        home=guess_home(inventory, presets),
-        subnet=inventory.subnet,
-        address=presets.get("address", ""),
-    )
+    target = ConversionTarget(name, "", is_app=True, part_images=facts.images, home=guess_home(inventory, presets))
+    target = replace(target, subnet=inventory.subnet, address=presets.get("address", ""))
     without_shares = project.convert_to_services(target, path)
     replaced = {} if facts.origin else find_replaced_services(inventory, project, name, path)
     main = next((part for part, service in replaced.items() if service.name == name != part_name(name, part)), "")
