@@ -58,6 +58,14 @@ class VersionPart:
 
 
 @frozen_dataclass
+class VersionPorts:
+    """The `Service.probed_ports` of one container."""
+
+    service: str
+    numbers: tuple[int, ...]
+
+
+@frozen_dataclass
 class Version:
     """What a node records of a version, in one stamp for each service."""
 
@@ -75,6 +83,8 @@ class Version:
     """Parts that were replaced, the latest first."""
     replaces: tuple[str, ...] | None = None
     """The digests of the versions that this card had before, the latest first. None in a stamp of 0.4.0."""
+    ports: tuple[VersionPorts, ...] = ()
+    """Empty in a stamp of 0.8.0. They are no part of the digest."""
 
     @property
     def images(self) -> tuple[str, ...]:
@@ -96,6 +106,9 @@ class Version:
     def parts_of(self, service: str) -> frozenset[VersionPart]:
         """Return the parts of this version, such as the image and files, that belong to one service."""
         return frozenset(part for part in self.parts if part.service == service)
+
+    def ports_of(self, service: str) -> tuple[int, ...] | None:
+        return next((ports.numbers for ports in self.ports if ports.service == service), None)
 
     def record_predecessors(self, *predecessors: Version) -> Version:
         """Return a copy of this version whose `replaces` lists the given versions and those that they had replaced."""
@@ -119,6 +132,8 @@ class Version:
         fields = cast("dict[str, Any]", to_plain(replace(self, parts=(), earlier=())))
         fields["parts"] = [part.to_stored() for part in self.parts]
         fields["earlier"] = [part.to_stored() for part in self.earlier]
+        if not self.ports:
+            del fields["ports"]
         return fields
 
     @classmethod

@@ -131,7 +131,11 @@ def _check_and_report(
         state.failures = state.failures + is_due if problem else 0
         reported_problem = problem if state.failures >= service.check.failures else ""
     elif service.port_check and (report.passed_s is None or report.state is not ServiceState.RUNNING):
-        problem = run_check(replace(service.port_check, timeout_s=1))
+        check = replace(service.port_check, timeout_s=1)
+        if (ports := service.select_running_ports(report.ports)) == service.open_tcp_ports:
+            problem = run_check(check)
+        else:
+            problem = run_check(replace(check, target=(str(ports[0]),))) if ports else ""
     else:
         return
     watch.ask(CheckResult(service.name, reported_problem, passed=not problem))

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.core.model.containers import Container, Port
 from picluster.core.model.serialization import to_plain
@@ -13,7 +15,7 @@ DNS = Service(
 )
 
 
-def agent(state, heard):
+def agent(state, heard, ports=None):
     """An agent of pi1 on which the service is in that state; what it is told of checks goes into the list."""
 
     def ask(request):
@@ -21,7 +23,7 @@ def agent(state, heard):
             heard.append(request["problem"])
         if request["do"] == "restart-service":
             heard.append("restart")
-        return {"reports": to_plain([ServiceReport("dns", state)])}
+        return {"reports": to_plain([ServiceReport("dns", state, ports=ports)])}
 
     return AgentClient(ask, lambda _request: iter(()))
 
@@ -61,6 +63,16 @@ def test_a_published_port_that_leads_nowhere_is_reported_and_restarts_nothing(mo
     check_services([service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
     assert "port 53 is unreachable" in heard[0]
     assert "restart" not in heard
+
+
+@pytest.mark.parametrize(("running", "tried"), [(None, ["9090"]), ((9090,), ["9090"]), ((8080,), ["8080"]), ((), [])])
+def test_a_service_without_a_check_is_awaited_at_the_port_of_the_version_that_runs(running, tried):
+    heard, targets = [], []
+    watch = agent(ServiceState.STARTING, heard, running)
+    pauses_of(watch, 1)
+    service = replace(DNS, check=None, container=Container("dns"), ports=(Port(9090, 80),))
+    check_services([service], lambda check: targets.extend(check.target) or "", watch)
+    assert (targets, heard) == (tried, [""])
 
 
 def test_what_does_not_run_here_is_not_asked():

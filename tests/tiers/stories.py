@@ -96,6 +96,7 @@ COVERED = {
     "provision/test_up_wait": "discovery controller/commands",
     "provision/test_upgraded_vpn": "sites/vpn services/firewall",
     "provision/test_upgrades": "provision/software services/updates volumes backup",
+    "reach/test_undone_port": "services/witness services/updates",
     "reach/test_who_reaches_what": "services/systemd services/links apps/compose sites",
     "reach/test_witness": "services/witness sites",
     "screens/test_ten_apps": "core/console core/texts controller/plan monitoring/doctor",

@@ -73,7 +73,7 @@ class Reachability:
         self._update_blocked_ways(now_ns)
         is_running = report.state is ServiceState.RUNNING
         is_bridged = service.container is not None and service.container.network.is_default_bridge
-        way = CONTAINERS if is_bridged and not (is_running and service.open_tcp_ports) else service.name
+        way = CONTAINERS if is_bridged and not (is_running and service.select_running_ports(report.ports)) else service.name
         if way not in self._blocked_ns or report.find_reason(Code.PAUSED, Code.WORK_DONE, Code.STOPPED_BY_HAND):
             return report
         reason = make_reason(Code.UNREACHABLE, "its port" if way else "containers")

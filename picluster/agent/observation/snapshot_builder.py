@@ -483,7 +483,7 @@ def _build_service_node_view(node: str, report: ServiceReport, newest: ServiceRe
     """
     if newest is not None and 0 < report.version < newest.version and report.digest != newest.digest:
         report = report.with_state(report.state, Reason(Code.OUTDATED), *report.reasons)
-    return ServiceNodeView(node, report.state, report.for_s, report.note, report.passed_s, report.reasons)
+    return ServiceNodeView(node, report.state, report.for_s, report.note, report.passed_s, report.reasons, report.ports)
 
 
 def _is_unhealthy(report: ServiceReport) -> bool:

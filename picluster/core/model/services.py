@@ -11,6 +11,7 @@ from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.containers import DATABASE_FOLDERS, Container, Layer, Mount, Port, Seed, Volume, is_within
 
+MOST_PROBED_PORTS = 3
 STOP_S = 20
 WATCH_S = 15
 
@@ -168,6 +169,15 @@ class Service:
         return tuple(port.number for port in self.ports if port.protocol == "tcp" and port.number not in closed_ports)
 
     @property
+    def probed_ports(self) -> tuple[int, ...]:
+        """The first open TCP ports, at which other nodes test the way to the service."""
+        return self.open_tcp_ports[:MOST_PROBED_PORTS]
+
+    def select_running_ports(self, reported: tuple[int, ...] | None) -> tuple[int, ...]:
+        """Return the open TCP ports on a node with this `ServiceReport.ports`."""
+        return self.open_tcp_ports if reported is None or reported == self.probed_ports else reported
+
+    @property
     def answer_timeout_s(self) -> int:
         """How long the service may take to answer, once its unit is active."""
         return max(self.start_s, self.check.failures * self.check.every_s if self.check else 0)
@@ -257,6 +267,8 @@ class ServiceReport(ReportWithNote):
     """The number of the version that is installed on the node; 0: not known."""
     digest: str = ""
     """Equal on nodes that have the same version. It must tell nothing of a secret."""
+    ports: tuple[int, ...] | None = None
+    """The `Service.probed_ports` of that version, if known. After an undo or a rollback, the inventory may have others."""
 
     def with_state(self, state: ServiceState, *reasons: Reason | None) -> ServiceReport:
         """Return a copy of the report with this state and these reasons in place of the old ones."""

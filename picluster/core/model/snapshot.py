@@ -199,6 +199,8 @@ class ServiceNodeView(ReportWithNote):
     passed_s: float | None = None
     """How long ago it last passed its check. Only the agent of that node knows."""
     reasons: tuple[Reason, ...] = ()
+    ports: tuple[int, ...] | None = None
+    """As in `ServiceReport`."""
 
     def __str__(self) -> str:
         """Describe the state for people, such as `failed on pi1: …` or `pi2 has no /dev/ttyUSB0`."""

@@ -292,11 +292,12 @@ def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: li
 def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
     """Yield a bad finding for each node on which the other nodes do not get through to a service, with its firewall."""
     snapshot = choose_best_snapshot(evidence)
-    ports = {service.name: service.open_tcp_ports for service in (evidence.inventory.services if evidence.inventory else ())}
+    services = evidence.inventory.services if evidence.inventory else ()
     for examined in evidence.patients if snapshot else ():
         reports = {view.name: view.report_of(examined.node) for view in (snapshot.services if snapshot else ())}
         if names := [name for name, report in reports.items() if report and report.find_reason(Code.UNREACHABLE)]:
             firewall = " and ".join(_list_active_firewalls(examined)) or "Its firewall"
+            ports = {one.name: one.select_running_ports(own.ports) for one in services if (own := reports.get(one.name))}
             numbers = dict.fromkeys(str(port) for name in names for port in ports.get(name) or (80, 443) * (name == DOOR))
             opening = f"allow TCP port {', '.join(numbers)}, and " if numbers else ""
             advice = f'{firewall} must {opening}forward to and from the interfaces "podman*". See picluster docs firewalls'

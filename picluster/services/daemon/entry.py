@@ -28,7 +28,7 @@ from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.start_queue import StartQueue
 from picluster.services.system.card_reader import CardReader
 from picluster.services.system.memory_watch import watch_memory
-from picluster.services.system.reported_version import read_reported_version
+from picluster.services.system.reported_version import UNKNOWN_VERSION, read_reported_version
 from picluster.services.system.shares import Shares, list_shares_in_check
 from picluster.services.system.systemd_bus import Systemd
 from picluster.services.system.used_devices import UsedDevices
@@ -85,7 +85,7 @@ def run_executor() -> None:
             end_wait=partial(release_suspended_writes, log=log),
             has_left_ports=partial(card.ask, has_left_ports, unknown=False),
             is_card_full=partial(card.ask, is_card_full, unknown=False),
-            version=partial(card.ask, read_reported_version, unknown=(0, "")),
+            version=partial(card.ask, read_reported_version, unknown=UNKNOWN_VERSION),
             file_system=partial(card.ask, Shares().file_system, unknown="unknown"),
             shares_in_check=partial(
                 card.ask, partial(list_shares_in_check, ServiceProcesses().pids), unknown=tuple[str, ...]()

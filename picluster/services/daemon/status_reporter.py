@@ -116,12 +116,12 @@ class StatusReporter:
     def _add_version(self, report: ServiceReport) -> ServiceReport:
         """Return the report with the service's installed version. If that has changed while the service is reported as
         failed, its failures are forgotten, and it may start again."""
-        number, digest = self._world.version(name := report.service)
+        number, digest, ports = self._world.version(name := report.service)
         if self._digests.setdefault(name, digest) != digest and report.state is ServiceState.FAILED:
             self._monitor.forget_failures(name)
             self._lifecycle.unblock(name)
         self._digests[name] = digest
-        return replace(report, version=number, digest=digest)
+        return replace(report, version=number, digest=digest, ports=ports)
 
     def _add_reasons(self, report: ServiceReport) -> ServiceReport:
         """Return the report with the reasons for its state, and with warnings such as that its data has only one copy.

@@ -109,8 +109,8 @@ class ExecutorDependencies:
     has_left_ports: Callable[[str], bool] = lambda _service: False
     """Whether a service that runs everywhere leaves its ports here to another program."""
     is_card_full: Callable[[], bool] = lambda: False
-    version: Callable[[str], tuple[int, str]] = lambda _service: (0, "")
-    """The number and the digest of a service's installed version."""
+    version: Callable[[str], tuple[int, str, tuple[int, ...] | None]] = lambda _service: (0, "", None)
+    """The number, the digest and the ports of a service's installed version."""
     file_system: Callable[[str], str] = lambda _share: "unknown"
     """Returns the type of the file system that is mounted at a share, or an empty string if none is."""
     shares_in_check: Callable[[str], tuple[str, ...]] = lambda _service: ()

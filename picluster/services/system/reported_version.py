@@ -9,19 +9,22 @@ from pathlib import Path
 from picluster.provision.versions import STAMPS, Version, stamp_name
 
 KEY = Path("/etc/picluster/cluster.key")
+ReportedVersion = tuple[int, str, tuple[int, ...] | None]
+"""The `version`, `digest` and `ports` of a `ServiceReport`."""
+UNKNOWN_VERSION: ReportedVersion = (0, "", None)
 
 
-def read_reported_version(service: str, stamps: str = STAMPS, key: Path = KEY) -> tuple[int, str]:
-    """Return the number and a keyed digest of the service's installed version, or 0 and an empty string if unknown.
+def read_reported_version(service: str, stamps: str = STAMPS, key: Path = KEY) -> ReportedVersion:
+    """Return the number, a keyed digest and the ports of the service's installed version.
 
     The digest uses the cluster's key, since it covers secrets, and heartbeats are not encrypted. The files are only read
     when they have changed. `stamps` is the directory of the stamp files, and `key` the file of that key.
     """
     stamp = _find_stamp(stamps, service)
     try:
-        return _read_version(stamp, key, stamp.stat().st_mtime_ns, key.stat().st_mtime_ns)
+        return _read_version(service, stamp, key, stamp.stat().st_mtime_ns, key.stat().st_mtime_ns)
     except OSError:
-        return 0, ""
+        return UNKNOWN_VERSION
 
 
 @lru_cache(maxsize=256)
@@ -34,7 +37,8 @@ def _find_stamp(stamps: str, service: str) -> Path:
 
 
 @lru_cache(maxsize=256)
-def _read_version(stamp: Path, key: Path, *_changed_ns: int) -> tuple[int, str]:
-    """Return the stamp's version number, and its digest hashed with the key. `_changed_ns` only invalidates the cache."""
+def _read_version(service: str, stamp: Path, key: Path, *_changed_ns: int) -> ReportedVersion:
+    """`_changed_ns` only invalidates the cache."""
     version = Version.from_stamp_text(stamp.read_text(encoding="utf-8"))
-    return version.number, blake2s(key.read_bytes() + version.digest.encode(), digest_size=4).hexdigest()
+    digest = blake2s(key.read_bytes() + version.digest.encode(), digest_size=4).hexdigest()
+    return version.number, digest, version.ports_of(service)

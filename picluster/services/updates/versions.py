@@ -6,7 +6,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.frozen import frozen_dataclass
@@ -26,6 +26,7 @@ from picluster.provision.versions import (
     Version,
     VersionChange,
     VersionPart,
+    VersionPorts,
     stamp_name,
 )
 from picluster.services.containers.install import image_marker_path
@@ -80,6 +81,7 @@ class GroupVersion:
         # A service that returns gets a new number: its data may have had a service of another name meanwhile.
         has_returning_service = any(content.is_able and name not in installed for name, content in self.contents.items())
         if all(stamp.parts == parts for stamp in stamps.values()) and not has_returning_service:
+            yield from self._plan_ports(stamps, recorded)
             return
         old = self._build_old_version(recorded if recorded.parts else Version(parts=_sort_parts(installed)))
         new = self._build_new_version(parts, recorded, stamps.values())
@@ -107,6 +109,22 @@ class GroupVersion:
             version=VersionChange(old, new, changed, goes_back, has_other_layout),
         )
 
+    def _plan_ports(self, stamps: Mapping[str, Version], recorded: Version) -> Iterator[Change]:
+        """Yield the change that adds the ports to the stamps of a version that stays the same."""
+        ports = self._list_ports(recorded)
+        outdated = {name: replace(stamp, ports=ports) for name, stamp in stamps.items() if stamp.ports != ports}
+        if steps := tuple(Stamp(stamp_name(name), stamp.to_stamp_text()) for name, stamp in outdated.items()):
+            yield Change(self.part, f"ports of {self.group.app_name}", "are not recorded", steps)
+
+    def _list_ports(self, recorded: Version) -> tuple[VersionPorts, ...]:
+        """A container that this node does not get keeps the ports that it has."""
+        ports = {
+            service.name: service.probed_ports if self.contents[service.name].is_able else recorded.ports_of(service.name)
+            for service in self.group.services
+            if service.container
+        }
+        return tuple(VersionPorts(name, numbers) for name, numbers in ports.items() if numbers is not None)
+
     def _build_old_version(self, stamp: Version) -> AppVersion:
         """Return the installed version: this stamp, with the group's services as the node's inventory has them."""
         text = self.context.file_text(INVENTORY)
@@ -129,6 +147,7 @@ class GroupVersion:
             volumes=tuple(volume.name for volume in self.group.volumes if volume.is_copied),
             parts=parts,
             earlier=earlier[:MOST_EARLIER],
+            ports=self._list_ports(recorded),
         )
         text = self.context.material.inventory_text.decode(errors="surrogateescape")
         return AppVersion(self.group.services, stamp.record_predecessors(*replaced), text)

@@ -1,6 +1,6 @@
 """Which ways a node tries, and when it calls one blocked.
 
-    to an app that runs         its TCP ports, at its floating address
+    to an app that runs         the TCP ports of the version that runs, at its floating address
     to a node's containers      the decoy, an empty network behind the same rules (`picluster-firewall` makes it)
     to a node's own network     the ports of the front door and of apps in that network, at the node's address
 
@@ -22,7 +22,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.services.firewall.containers import DECOY_PORT
 
 DOOR_PORTS = (80, 443)
-MOST_PORTS = 3
 FAILURES = 3
 """A way is blocked after so many silent tries in a row."""
 PRESENT_STATES = (NodeState.HOLDER, NodeState.READY, NodeState.STANDBY, NodeState.DEGRADED)
@@ -76,7 +75,8 @@ def _list_ways_to(service: Service, node: NodeView, snapshot: ClusterSnapshot) -
     if is_bridged and not host.startswith("["):
         yield Way(node.name, CONTAINERS, host, (DECOY_PORT,), int(port))
     door_ports = (*DOOR_PORTS, *(int(site.rpartition(":")[2]) for site in service.sites if "/" not in site))
-    ports = door_ports if service.answers_at else service.open_tcp_ports[:MOST_PORTS]
+    running_ports = service.probed_ports if report.ports is None else report.ports
+    ports = door_ports if service.answers_at else running_ports
     is_waiting = not is_bridged and not is_holder and service.run is RunMode.ONCE
     if ports and (is_up or is_waiting):
         address = floating.address if floating and is_holder else host.strip("[]")

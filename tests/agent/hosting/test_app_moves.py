@@ -43,7 +43,7 @@ class Pi:
         processes = SimpleNamespace(pids=lambda part: frozenset({7} if part in self.began else ()), kill=pytest.fail)
         permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None)
         world = ExecutorDependencies(lambda: home.now_s * S, self, self, processes, permits, exists, 1_024, pytest.fail, str)
-        notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest)}
+        notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest, None)}
         details = {"Result": "exit-code", "ExecMainStatus": str(REFUSED)}
         self.executor = Executor(replace(world, detail=lambda _unit, name: details.get(name, ""), **notes))
         boot = SimpleNamespace(service_orders=tuple, maintenance=tuple, uptime_ns=int)

@@ -1,9 +1,12 @@
 """Which changes of a plan wait for an update's trial."""
 
 import hashlib
+import json
 import re
+import tempfile
 from dataclasses import replace
 from functools import cache
+from pathlib import Path
 
 import pytest
 
@@ -17,6 +20,7 @@ from picluster.provision.plan import Plan
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
 from picluster.services.commands.rollback import describe_unrestored_data
 from picluster.services.containers.install import image_marker_path
+from picluster.services.system.reported_version import read_reported_version
 from picluster.services.updates.planner import UpdatePlanner
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 from tests.services.updates.earlier_release import INSTALLED_BY_0_3
@@ -278,3 +282,37 @@ def test_one_run_is_enough_whatever_replaces_an_updated_service(first, second):
 def test_unchanged_services_have_the_digest_that_release_5_gave_them():
     text = f'{COPIED}ports = ["80"]\nenvironment = {{ A = "1" }}\noptions = ["--memory=1g"]\n{DATABASE}'
     assert '"digest": "0cf84c4179aa1ae6"' in installed(text).stamps["version-notes"]
+
+
+def with_ports(*ports):
+    return f"{NOTES}ports = {json.dumps(ports)}\n"
+
+
+def report_ports(facts, tmp_path):
+    """Return the ports that a node with these facts tells its peers."""
+    folder = Path(tempfile.mkdtemp(dir=tmp_path))
+    (folder / "key").touch()
+    (folder / "version-notes").write_text(facts.stamps["version-notes"])
+    return read_reported_version("notes", str(folder), folder / "key")[2]
+
+
+@pytest.mark.parametrize(("before", "ports"), [(["8080:80", "53:53/udp"], (8080,)), ([], ())])
+def test_a_node_reports_the_old_ports_until_the_trial_has_installed_the_new_ones(tmp_path, before, ports):
+    facts = installed(with_ports(*before))
+    direct, held = split(with_ports("9090:80"), facts)
+    assert not [step for step in direct if isinstance(step, Stamp) and step.name == "version-notes"]
+    assert report_ports(facts, tmp_path) == ports
+    stamps = {"version-notes": held["notes"].make_version_stamp("pi1", "1").to_stamp_text()}
+    assert report_ports(replace(facts, stamps=stamps), tmp_path) == (9090,)
+
+
+def test_a_stamp_of_0_8_0_gets_its_ports_and_stays_the_same_version(tmp_path):
+    facts = installed(text := with_ports("8080:80"))
+    stamp = json.loads(facts.stamps["version-notes"])
+    earlier = {name: value for name, value in stamp.items() if name != "ports"}
+    old_facts = replace(facts, stamps=facts.stamps | {"version-notes": json.dumps(earlier)})
+    assert report_ports(old_facts, tmp_path) is None
+    direct, held = split(text, old_facts)
+    assert not held
+    assert [step for step in direct if step not in split(text, facts)[0]] == [Stamp("version-notes", json.dumps(stamp))]
+    assert Stamp("version-notes", json.dumps(stamp)) not in split(text, facts)[0]

@@ -6,10 +6,12 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.hosting.reachability import MENDING_NS, PEER_KEPT_NS, Reachability
+from picluster.agent.observation.snapshot_builder import _build_service_node_view
 from picluster.agent.requests import Witnessed
 from picluster.core.conditions.reasons import Code
-from picluster.core.model.messages import DataReports
+from picluster.core.model.messages import DataReports, Envelope, Services
 from picluster.core.model.services import ServiceReport
+from picluster.failover.wire.fragments import Reassembly, split_into_fragments
 from picluster.inventory import load
 from picluster.services.witness.system.knocks import knock, silence_port
 from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
@@ -50,6 +52,22 @@ WAY = Way("pi1", "wiki", "192.0.2.50", (80, 443), 7654)
 def test_the_places_at_which_a_node_knocks(keys, view, nodes, places):
     ways = list_ways(load(HOME + keys, "home.toml"), cluster(view, **ENDPOINTS | nodes), "pi3")
     assert {place for way in ways for place in way.places} == places
+
+
+@pytest.mark.parametrize("keys", ["", 'ports = ["9090:80"]', 'network = "host"\nports = ["9090"]'])
+@pytest.mark.parametrize("running", [(8080,), ()])
+def test_after_an_undone_change_the_ports_that_run_are_probed(keys, running):
+    sent = Services((ServiceReport("wiki", RUNNING, ports=running),))
+    [fragment] = split_into_fragments(sent)
+    [report] = Reassembly().add(Envelope("pi1", 1, "pi3", 1, 0, fragment), fragment).reports
+    view = replace(once(), nodes=(_build_service_node_view("pi1", report, None),))
+    inventory = load(HOME + keys, "home.toml")
+    ways = list_ways(inventory, cluster(view, **ENDPOINTS), "pi3")
+    assert {place for way in ways for place in way.places} - DECOYS == {("192.0.2.50", port) for port in running}
+    holder = Reachability("pi1")
+    holder.receive_peer(0, "pi3", DataReports(witnessed=("pi1",), unreached=("pi1/wiki",)))
+    if "host" not in keys:
+        assert bool(holder.judge_report(0, inventory.services[0], report).reasons) == bool(running)
 
 
 @pytest.mark.parametrize(

@@ -179,7 +179,14 @@ def build_rollback_update(files: UpdateFiles, new_id: str, number: str, *, with_
         app=last.app,
         data_from=last.saved_name if with_data else "",
         version=Version(
-            int(number), version.digest, new_id, scope.services, scope.volumes, version.parts, earlier_parts
+            int(number),
+            version.digest,
+            new_id,
+            scope.services,
+            scope.volumes,
+            version.parts,
+            earlier_parts,
+            ports=version.ports,
         ).record_predecessors(present),
         version_before=present,
     )
