@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -117,8 +117,17 @@ def set_up_nodes_as_they_appear(up_run: UpRun, session: Session, awaited: dict[s
     order = tuple(awaited)
     with open_probing_pool(session) as pool:
         arrivals = NodeArrivals(pool, select_nodes(session.inventory, order), awaited, session.watcher)
-        rounds = [up_run.plan_and_apply(ready_nodes) for ready_nodes in arrivals.wait_for_nodes(timeout_s)]
+        rounds = apply_in_rounds(up_run.plan_and_apply, arrivals.wait_for_nodes(timeout_s))
     return up_run.print_result(*join_rounds(rounds, order, awaited, timeout_s, began_s))
+
+
+def apply_in_rounds(apply: Callable[[Sequence[str]], UpRound], arrivals: Iterable[Sequence[str]]) -> list[UpRound]:
+    """Apply each group of nodes. A refused group is tried again with the next one, which may know what was missing."""
+    rounds: list[UpRound] = []
+    for names in arrivals:
+        refused = rounds.pop().plan.nodes if rounds and rounds[-1].plan.refusals else ()
+        rounds.append(apply([*(plan.node for plan in refused), *names]))
+    return rounds
 
 
 def join_rounds(

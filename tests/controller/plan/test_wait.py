@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.clients.health import ClusterHealth
-from picluster.controller.commands.cluster_setup import join_rounds
+from picluster.controller.commands.cluster_setup import apply_in_rounds, join_rounds
 from picluster.controller.commands.up_run import UpRound
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.wait_for_nodes import (
@@ -26,7 +26,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import ProgressKind
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.plan import NodePlan, Plan
+from picluster.provision.plan import NodePlan, Plan, Refusal
 from tests.controller.shells import Answering, Heard, nodes_of
 
 NAMES = ("pi1", "pi2", "pi3")
@@ -180,3 +180,13 @@ def test_merging_keeps_the_updates_of_earlier_rounds() -> None:
     first = replace(last, troubles=("undone", "no majority"), failed_updates=("undone",), updates=("wiki is updated",))
     _, report = merge_plans_and_reports(NAMES, [], [first, last], 1.0)
     assert (report.exit_code, report.troubles, report.updates) == (1, ("undone",), first.updates)
+
+
+def test_a_node_that_was_refused_is_set_up_with_the_next_one() -> None:
+    def apply(names):
+        refusals = (Refusal("majority-lost", "data", "pi3 did not answer", "Turn it on"),) if names == ["pi2"] else ()
+        return UpRound(Plan(tuple(map(NodePlan, names)), (), refusals))
+
+    rounds = apply_in_rounds(apply, [("pi1",), ("pi2",), ("pi3",)])
+    assert [[plan.node for plan in one.plan.nodes] for one in rounds] == [["pi1"], ["pi2", "pi3"]]
+    assert apply_in_rounds(apply, [("pi1",), ("pi2",)])[-1].plan.refusals
