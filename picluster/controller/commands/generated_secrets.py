@@ -5,12 +5,17 @@ from __future__ import annotations
 from pathlib import Path
 
 from picluster.backup.secrets import SecretMakers, prepare_backup_material
+from picluster.controller.edits.requests import GetHoldings
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file
+from picluster.errors import PiclusterError
+from picluster.provision.commands.ssh_session import Session
 from picluster.provision.node_context import BackupMaterial
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import Secrets
 from picluster.volumes.install.replicator import copied_volumes
 
+ASK_S = 60.0
 HAD_DATA = "had-data"
 """The file in the folder of secrets which records that the cluster has had data. Nothing else shows that if all cards are
 new."""
@@ -34,6 +39,20 @@ def load_volume_key(secrets: Secrets, inventory: Inventory) -> bytes:
         return make_certificate(inventory.cluster)
 
     return secrets.ensure_volume_key(make_key, create_file)
+
+
+def refuse_second_backup_password(session: Session, inventory: Inventory) -> None:
+    """Raise PiclusterError if the nodes already make backups and this copy lacks their password. A generated one would
+    replace it on the nodes, and open none of the backups."""
+    file = session.secrets.directory / "backup/password"
+    if inventory.backup is None or file.exists():
+        return
+    outcomes = send_quietly(session.pool, inventory.nodes, GetHoldings(), ASK_S).values()
+    if any(outcome.value and outcome.value.inventory and outcome.value.inventory.backup for outcome in outcomes):
+        raise PiclusterError(
+            f"the Pis already make backups, but {file} is missing. Copy the secrets from the computer that set up the "
+            "backups, or write the two words of the password on your sheet into that file"
+        )
 
 
 def load_backup_secrets(inventory: Inventory, inventory_path: Path, secrets: Secrets) -> BackupMaterial:

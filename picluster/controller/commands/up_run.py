@@ -22,6 +22,7 @@ from picluster.controller.cluster.installed_inventory import (
 from picluster.controller.commands.generated_secrets import (
     HAD_DATA,
     record_that_cluster_had_data,
+    refuse_second_backup_password,
 )
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.outdated_copies import IfOutdated
@@ -446,6 +447,7 @@ class UpRun:
         """
         wants_services = not self._settings.only or "services" in self._settings.only
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
+        refuse_second_backup_password(self._session, inventory)
         material = self._prepare_material(inventory, content)
         planner = NodePlanner(inventory, material, self._fetch_wheels, images)
         allowed = self._settings.allow_downgrade

@@ -9,10 +9,13 @@ import pytest
 from picluster.cli.main import main
 from picluster.controller.cluster import config_push
 from picluster.controller.commands import membership_editor
+from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.plan.commands.local_copy import APPLIED, record_restored_folder
 from picluster.core.system.files import create_file
+from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
-from picluster.provision.commands.ssh_session import NodeConnector
+from picluster.inventory.files import read_inventory
+from picluster.provision.commands.ssh_session import NodeConnector, QuietWatcher, open_session
 from picluster.provision.remote.edits import carry, holdings
 from picluster.provision.remote.node import Node
 from picluster.provision.secrets import make_secrets, open_secrets
@@ -183,3 +186,16 @@ def test_a_restored_folder_may_be_edited_at_once_unless_its_backup_is_old(home, 
     path.write_text(HOME.replace("[nodes.pi5]", ""))
     code, output = home.run(home.laptop, "key rotate")
     assert (code, "bring back [nodes.pi4]" in output) == ((0, False) if is_current else (2, True)), output
+
+
+def test_up_makes_no_second_password_for_the_backups_of_the_pis(home):
+    text = f'{HOME}\n[backup]\nto = "rest:https://nas.home/home"\n'
+    home.pis.machines["pi2"].files[TEXT] = text.encode()
+    (path := home.laptop / "home.toml").write_text(text)
+    inventory = read_inventory(path)
+    with (
+        open_session(path, inventory, QuietWatcher(inventory.nodes)) as session,
+        pytest.raises(PiclusterError, match="backup/password is missing"),
+    ):
+        UpRun(session, UpSettings(yes=True)).run()
+    assert not (home.laptop / "home.secrets/backup/password").exists()
