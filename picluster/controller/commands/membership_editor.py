@@ -31,6 +31,7 @@ from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, identify_controller, open_session
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import StepCounts, undo_provisioning
+from picluster.provision.nodes.root_access import require_root
 from picluster.provision.nodes.shell import Shell
 
 
@@ -79,10 +80,12 @@ class MembershipEditor:
     def hand_over(self, node: Node) -> bool:
         """Put the node on standby, so that its addresses move away. Return whether it was reached.
 
-        This waits for the handover, and the standby lasts until a restart. Any failure other than that of access raises
-        ProvisionError.
+        This waits for the handover, and the standby lasts until a restart. Raises SudoError before that if sudo refuses on
+        any node, since the change of membership needs them all. Failures other than those of access raise ProvisionError.
         """
         pool = self.session.pool
+        if isinstance(require_root(pool, self.session.inventory.nodes)[node.name].failure, AccessError):
+            return False
         cluster = Cluster(pool, replace(self.session.inventory, nodes=(node,)))
 
         def enter_standby(_node: Node, _shell: Shell) -> None:
