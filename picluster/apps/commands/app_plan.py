@@ -81,8 +81,7 @@ def plan_app(
     name = presets.get("name") or _propose_app_name(whole_project, inventory)
     project, tool_notes = leave_out_tools(whole_project)
     _refuse_existing_app(inventory, name, project, path)
-    target = ConversionTarget(name, "", is_app=True, part_images=facts.images, home=guess_home(inventory, presets))
-    target = replace(target, subnet=inventory.subnet, address=presets.get("address", ""))
+    target = _build_conversion_target(name, inventory, presets, facts)
     without_shares = project.convert_to_services(target, path)
     replaced = {} if facts.origin else find_replaced_services(inventory, project, name, path)
     main = next((part for part, service in replaced.items() if service.name == name != part_name(name, part)), "")
@@ -138,6 +137,20 @@ def plan_app(
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
     planned = replace(planned, is_keep_chosen="keep" not in presets and not find_earlier_keep(replaced))
     return _add_project_facts(planned, project, has_data=bool(replaced))
+
+
+def _build_conversion_target(
+    name: str, inventory: Inventory, presets: Mapping[str, str], facts: AppFacts
+) -> ConversionTarget:
+    return ConversionTarget(
+        name,
+        "",
+        is_app=True,
+        part_images=facts.images,
+        home=guess_home(inventory, presets),
+        subnet=inventory.subnet,
+        address=presets.get("address", ""),
+    )
 
 
 def _add_project_facts(planned: PlannedApp, project: ComposeProject, *, has_data: bool) -> PlannedApp:
