@@ -87,9 +87,23 @@ def describe_imbalance(snapshot: ClusterSnapshot) -> str:
     moves = plan_moves(snapshot)
     if not moves or any(node.state in (NodeState.SILENT, NodeState.LEFT) for node in snapshot.nodes):
         return ""
-    counts = count_apps(snapshot)
-    move = moves[0]
-    return f"{move.source} runs {counts[move.source]} apps, and {move.target} runs {counts[move.target] or 'none'}"
+    source = moves[0].source
+    target = moves[0].target
+    target_count = describe_app_count(snapshot, target) if count_apps(snapshot)[target] else "none"
+    return f"{source} runs {describe_app_count(snapshot, source, noun=' apps')}, and {target} runs {target_count}"
+
+
+def describe_app_count(snapshot: ClusterSnapshot, node: str, noun: str = "") -> str:
+    """Count the apps that can leave a node: `3`, or `6 at 3 addresses` if some share an address and so move together.
+
+    `noun` follows the number of apps.
+    """
+    addresses = [floating for floating in snapshot.addresses if floating.holder == node]
+    moving_count = len({service.app_name for floating in addresses for service in _list_moving_services(snapshot, floating)})
+    address_count = count_apps(snapshot)[node]
+    if moving_count == address_count:
+        return f"{moving_count}{noun}"
+    return f"{moving_count}{noun} at {address_count} {'address' if address_count == 1 else 'addresses'}"
 
 
 def describe_balance_hint(snapshot: ClusterSnapshot) -> str:

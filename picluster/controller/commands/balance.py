@@ -11,7 +11,7 @@ from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.controller.commands.handover_progress import await_services, open_handover_progress
-from picluster.core.balance import PlannedMove, count_apps, plan_moves
+from picluster.core.balance import PlannedMove, count_apps, describe_app_count, plan_moves
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -105,7 +105,7 @@ def _describe_no_moves(snapshot: ClusterSnapshot) -> str:
     nodes = sorted(
         {name for floating in snapshot.addresses if floating.name in used_addresses for name in floating.candidates}
     )
-    places = ", ".join(f"{counts[name]} on {name}" for name in nodes)
+    places = ", ".join(f"{describe_app_count(snapshot, name)} on {name}" for name in nodes)
     if max(counts.values()) - min(counts[name] for name in nodes) > 1:
         return f"nothing to move: no Pi with fewer apps can take one now ({places}). See picluster ps"
     return f"nothing to move: the apps are spread evenly ({places})"

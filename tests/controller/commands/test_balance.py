@@ -101,6 +101,13 @@ def test_the_hint_is_no_failure(capsys):
     assert "pi1 runs 3 apps, and pi2 runs none. To spread them: picluster move --balance" in capsys.readouterr().out
 
 
+def test_apps_that_share_an_address_are_all_counted(capsys):
+    piled = house(PILED | {"d": "pi2", "e": "pi3"})
+    neighbours = tuple(replace(service, name=f"{service.name}2") for service in piled.services)
+    print_service_states(replace(piled, services=(*piled.services, *neighbours)), as_json=False)
+    assert "pi1 runs 6 apps at 3 addresses, and pi2 runs 2 at 1 address." in " ".join(capsys.readouterr().out.split())
+
+
 def test_it_does_what_the_dry_run_said_and_nothing_the_second_time(capsys):
     places = dict.fromkeys("ab", "pi1")
     assert [balanced(places, dry_run=True), balanced(places), balanced(places)] == [0, 0, 0]
