@@ -56,8 +56,10 @@ from picluster.services.install.service_resources import (
     OnceUnit,
     ServiceFile,
     StartCondition,
+    boot_drop_in_path,
     file_entry,
     folders_drop_in_path,
+    format_boot_drop_in,
     format_folders_drop_in,
     format_lease_drop_in,
     format_orders_drop_in,
@@ -124,6 +126,10 @@ def list_start_conditions(context: NodeContext) -> Iterator[Resource]:
         if _is_started_by_systemd(service):
             text = format_orders_drop_in(service).encode()
             yield StartCondition(PART, orders_drop_in_path(service.unit), text, unit=service.unit)
+        if _needs_boot_drop_in(service):
+            yield ServiceFile(
+                PART, boot_drop_in_path(service.unit), format_boot_drop_in(service).encode(), unit=service.unit
+            )
         if folders := services.list_folders(service):
             text = format_folders_drop_in(service, folders).encode()
             yield StartCondition(PART, folders_drop_in_path(service.unit), text, unit=service.unit)
@@ -308,6 +314,11 @@ def _is_started_by_systemd(service: Service) -> bool:
     return service.run is RunMode.EVERYWHERE and service.unit.endswith(".service")
 
 
+def _needs_boot_drop_in(service: Service) -> bool:
+    """Tell whether the service runs everywhere with a unit of the owner's choice, which may lack an [Install] section."""
+    return service.run is RunMode.EVERYWHERE and not (service.container or service.answers_at)
+
+
 def _is_like_docker(service: Service) -> bool:
     return service.container is not None and service.container.like_docker
 
@@ -325,6 +336,8 @@ def _list_expected_entries(services: NodeServices, service: Service) -> Iterator
         yield file_entry(drop_in_path(service.unit))
     if _is_started_by_systemd(service):
         yield file_entry(orders_drop_in_path(service.unit))
+    if _needs_boot_drop_in(service):
+        yield file_entry(boot_drop_in_path(service.unit))
     if _is_like_docker(service):
         yield file_entry(lasting_hook_path(service.unit))
         yield file_entry(release_path(service.unit))

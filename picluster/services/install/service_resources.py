@@ -86,6 +86,18 @@ def orders_drop_in_path(unit: str) -> str:
     return f"/etc/systemd/system/{unit}.d/picluster-orders.conf"
 
 
+def format_boot_drop_in(service: model.Service) -> str:
+    """Return the text of the drop-in that starts a service's unit at boot.
+
+    Enabling does that only for a unit with a suitable [Install] section. This works for any unit (man 5 systemd.unit).
+    """
+    return f"{HEADING}[Unit]\nWants={service.unit}\n"
+
+
+def boot_drop_in_path(unit: str) -> str:
+    return f"/etc/systemd/system/multi-user.target.d/picluster-{unit}.conf"
+
+
 def format_updates_drop_in() -> str:
     """Return the text of the drop-in that prepares a pending update before each start.
 

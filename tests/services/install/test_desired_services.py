@@ -162,6 +162,22 @@ def test_what_runs_everywhere_starts_with_its_files() -> None:
     assert EXECUTOR in [encode_step(step).get("name") for step in found.steps]
 
 
+@pytest.mark.parametrize("state", ["static", "indirect", "alias", "generated", "enabled"])
+@pytest.mark.parametrize("unit", ["names.service", "names@lan.service"])
+def test_what_runs_everywhere_starts_at_boot_until_it_is_removed(unit: str, state: str) -> None:
+    """Units in these states count as enabled, although no target may want them."""
+    names = NAMES.replace("dnsmasq.service", unit)
+    path = f"/etc/systemd/system/multi-user.target.d/picluster-{unit}.conf"
+    after = done(BOOKWORM, names)
+    files = {name: file for name, file in after.files.items() if name != path}
+    earlier_release = replace(after, files=files, units={**after.units, unit: replace(RUNS, enabled=state)})
+    found = planned(earlier_release, names)
+    assert of_services(found) == [path], "and nothing restarts"
+    assert written(found)[path].splitlines()[1:] == ["[Unit]", f"Wants={unit}"]
+    assert path in of_services(planned(after))
+    assert path not in done(after).files
+
+
 @pytest.mark.parametrize(
     ("source", "once", "everywhere"),
     [("home/conf", "reloaded", None), ("home/unit", "restarted", None), ("names.conf", None, "reloaded")],
