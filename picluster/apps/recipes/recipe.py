@@ -26,7 +26,7 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import asdict, field
+from dataclasses import asdict, field, replace
 
 from picluster.apps.recipes.answer_forms import FORMS
 from picluster.apps.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
@@ -189,11 +189,18 @@ def refuse_existing(inventory: Inventory, recipe: ServiceRecipe, source: str) ->
 def append_recipe_sections(text: str, source: str, filled: FilledRecipe) -> str:
     """Return the inventory's text with the recipe's sections appended. Raises InventoryError if the result is invalid.
 
-    `source` names the inventory's file in the error message.
+    `source` names the inventory's file in the error message. Mistakes in the new sections get no line number, since the file
+    does not have these lines.
     """
     line_end = "\r\n" if "\r\n" in text else "\n"
     new_text = text.rstrip("\r\n") + line_end * 2 + filled.inventory.replace("\n", line_end)
-    load(new_text, source)
+    try:
+        load(new_text, source)
+    except InventoryError as error:
+        line_count = text.rstrip("\r\n").count("\n") + 1
+        raise InventoryError(
+            [replace(mistake, line=None) if (mistake.line or 0) > line_count else mistake for mistake in error.mistakes]
+        ) from None
     return new_text
 
 

@@ -20,6 +20,8 @@ KEY = "dhcp_range"
 SETTINGS = "/etc/dhcp-service/inventory.conf"
 STATIC_LEASES = "/var/lib/pihole-static-leases"
 """The place where the recipe `pihole` keeps the static leases that were entered on its web page."""
+OWN_ADDRESS_CHECK = "dhcp-own-address"
+"""The service of the recipe `dhcp` that is unhealthy on a Pi without a static address."""
 NAMES_PORT = 8067
 """The port at which the DHCP service answers DNS queries for the names of its clients."""
 
@@ -96,7 +98,8 @@ def _find_dhcp_problems(
     """Yield each reason why `server` cannot serve this DHCP range, with its fix. The caller reports only the first.
 
     DHCP needs an IPv4 subnet, a router outside the range, a DNS service, a single-instance service with its own IPv4
-    address, and a fixed address for each member. `range_text` is the unparsed value of `dhcp_range`.
+    address, and a fixed address for each member, unless the recipe's check looks at the Pis for that.
+    `range_text` is the unparsed value of `dhcp_range`.
     """
     subnet = inventory.subnet
     address_range = parse_dhcp_range(range_text)
@@ -117,6 +120,7 @@ def _find_dhcp_problems(
     for floating in inventory.configuration.addresses:
         if floating.address.version == 6 and dns and floating.name in (server.address, dns.address):
             yield f"DHCP is for IPv4, and the address {floating.name} is IPv6", "Give it an IPv4 address"
-    for node in inventory.nodes:
+    is_checked_on_nodes = any(service.name == OWN_ADDRESS_CHECK for service in inventory.services)
+    for node in () if is_checked_on_nodes else inventory.nodes:
         if node.role is Role.MEMBER and node.address is None:
             yield f"{node.name} would need DHCP in order to serve DHCP", f"Add its fixed address to [nodes.{node.name}]"

@@ -161,7 +161,6 @@ def test_the_proposed_range_leaves_room_for_floating_addresses(tmp_path):
         ("192.0.2.100-", "192.0.2.200-", "is not a range in 192.0.2.0/24"),
         ("-192.0.2.199", "-192.0.3.1", "is not a range in"),
         ("192.0.2.100-", "192.0.2.1-", "contains the router"),
-        ('pi3.address = "192.0.2.102"', "pi3 = {}", "pi3 would need DHCP"),
         ('unit = "dnsmasq.service"', 'unit = "unbound.service"', "First run picluster services add dns"),
         ('address = "dhcp"\n', 'address = "dns"\n', "with its own address"),
         ("[services.dns]\n", '[services.dns]\ndhcp_range = "192.0.2.5-192.0.2.6"\n', "already serves DHCP"),
@@ -172,6 +171,20 @@ def test_what_would_leave_the_house_without_addresses_is_refused(tmp_path, old, 
     assert old in text
     with pytest.raises(InventoryError, match=says):
         load(text.replace(old, new), "home.toml")
+
+
+def test_pis_need_an_address_in_the_inventory_only_if_nothing_checks_their_own(tmp_path):
+    text = home_with(tmp_path, "dns").read_text().replace('pi3.address = "192.0.2.102"', "pi3 = {}")
+    assert load(text, "home.toml").node("pi3").address is None
+    with pytest.raises(InventoryError, match="pi3 would need DHCP"):
+        load(text.partition("[services.dhcp-own-address]")[0], "home.toml")
+
+
+def test_a_mistake_in_what_is_not_written_yet_has_no_line_number(tmp_path, capsys):
+    home = tmp_path / "home.toml"
+    home.write_text(HOME)
+    assert main(["services", "add", "dhcp", "-i", str(home), "--yes", "--set", f"address={DHCP}"]) == 2
+    assert "home.toml: services.dhcp.dhcp_range: " in capsys.readouterr().err
 
 
 @pytest.mark.needs("root", "ip")
