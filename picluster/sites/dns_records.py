@@ -33,7 +33,7 @@ def resolve_site_names(
     floating = inventory.configuration.find_address(sites.address) if sites else None
     if sites is None or floating is None:
         return None
-    names = sites.names
+    names = sites.needed_names
     addresses_by_name = addresses_of(names)
     old_addresses = tuple(str(other.address) for other in inventory.configuration.addresses if other.leads_to_sites)
     found = {name: addresses_by_name.get(name, ()) for name in names}
@@ -65,4 +65,4 @@ def list_manual_dns_entries(inventory: Inventory) -> list[str]:
     floating = inventory.configuration.find_address(sites.address) if sites else None
     if sites is None or floating is None or sites.names_known:
         return []
-    return [f"{name} → {floating.address}" for name in sites.names]
+    return [f"{name} → {floating.address}" for name in sites.needed_names]

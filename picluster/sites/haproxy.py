@@ -18,7 +18,7 @@ from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import pihole_page, relay
 from picluster.sites.backends import Server, list_site_servers
 from picluster.sites.guards import list_routing_rules, list_tcp_rules
-from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, HTTP_PORTS, Site, Sites
+from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, HTTP_PORTS, OVERVIEW_PAGE, Site, Sites
 
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
@@ -173,6 +173,7 @@ def render_haproxy_configuration(
     )
     callers = sorted({find_calling_address(inventory, service) for service in inventory.services} - {""})
     rules = (*(relay.list_arrival_rules(address) if relayed else ()), *list_routing_rules(http_sites, relayed, callers))
+    rules = (*_list_bare_address_rules(sites, downloads or {}), *rules)
     text += "".join(f"    {rule}\n" for rule in (*rules, *map(relay.format_probe_rule, relayed)))
     text += "".join(f"{line}\n" for line in _render_overview_backend(address, downloads or {}))
     for site in sites.sites:
@@ -184,6 +185,17 @@ def render_haproxy_configuration(
         text += "\n" + "".join(f"{line}\n" for line in lines)
     text += "".join(relay.format_probe_backend(inventory, site) for site in relayed)
     return text + relay.format_backend(address) if relayed else text
+
+
+def _list_bare_address_rules(sites: Sites, downloads: Mapping[str, str]) -> Iterator[str]:
+    """Yield the rules that give requests for the bare address the name of its site, and so that site's guards and paths.
+
+    The front door's own pages stay at the address.
+    """
+    if site := sites.bare_site:
+        yield from (f"acl own_page path /{name}" for name in (OVERVIEW_PAGE, *downloads))
+        is_bare = f"{{ var(txn.site) -m str {site.bare_address} }}"
+        yield f"http-request set-var(txn.site) str({site.name}) if {is_bare} !own_page"
 
 
 def _add_pihole_site(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:
@@ -228,7 +240,8 @@ def _format_bind_arguments(inventory: Inventory, address: IPAddress, port: int) 
 def _render_overview_backend(address: IPAddress, downloads: Mapping[str, str]) -> Iterator[str]:
     """Yield the HAProxy backend that serves the overview page and downloads, for the bare address and unknown names."""
     yield from ("    default_backend _overview", "", "backend _overview", "    mode http")
-    yield f"    acl bare var(txn.site) -m str {address} localhost 127.0.0.1"
+    host = f"[{address}]" if address.version == 6 else address
+    yield f"    acl bare var(txn.site) -m str {host} localhost 127.0.0.1"
     for name, media_type in downloads.items():
         response = RETURN.format(status=200, kind=media_type, how="file", file=f"{DOWNLOADS_DIRECTORY}/{name}")
         yield f"    {response} if {{ path /{name} }}"

@@ -68,7 +68,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
     floating = _choose_door_address(sites_table, inventory)
     if floating is None:
         return inventory
-    sites = Sites(floating.name, tuple(sites_by_key.values()), public_domains=domains)
+    sites = Sites(floating.name, _read_bare_address(sites_by_key, sections, floating), public_domains=domains)
     if floating.address.version == 6 and any(
         service.container and service.container.door_ports for service in inventory.services
     ):
@@ -88,6 +88,28 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
     added_services = (build_certificates_service(root, inventory, floating.name, domains), door) if domains else (door,)
     inventory = replace(inventory, settings=(*inventory.settings, sites), services=(*inventory.services, *added_services))
     return replace(inventory, configuration=_mark_door_address_drained(inventory.configuration, floating))
+
+
+def _read_bare_address(sites: Mapping[str, Site], sections: Mapping[str, Table], door: FloatingAddress) -> tuple[Site, ...]:
+    """Return the sites, with the front door's address in the one that sets `bare_address`, and in its paths."""
+    name = None
+    for key, site in sites.items():
+        section = sections[key]
+        if not section.read_flag("bare_address", default=False):
+            continue
+        paths = [other for other in sites.values() if other.name == site.name]
+        if site.path:
+            section.add("bare_address", "it applies to a site with all its paths", f"Move the line to the site {site.name}")
+        elif site.listen is not None:
+            section.add("bare_address", "a site with listen needs no name anyway", "Delete the line")
+        elif any(other.https_only for other in paths):
+            section.add("bare_address", "HTTPS needs a name, and the site has https_only", "Delete one of the two")
+        elif name is not None:
+            section.add("bare_address", f"the site {name} already has the address", "Delete the line in one of the two")
+        else:
+            name = site.name
+    host = f"[{door.address}]" if door.address.version == 6 else str(door.address)
+    return tuple(replace(site, bare_address=host) if site.name == name else site for site in sites.values())
 
 
 def _mark_door_address_drained(configuration: Configuration, floating: FloatingAddress) -> Configuration:
@@ -386,7 +408,7 @@ PART = Section(
         "sites": ("address",),
         "sites.*": (
             *("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https"),
-            *("users", "allow", "https_only"),
+            *("users", "allow", "https_only", "bare_address"),
         ),
     },
     kind=Sites,

@@ -32,7 +32,7 @@ def render_overview_page(
         for site, count in zip(sites.sites, server_counts, strict=True)
         if site.allow != ()
     )
-    footer = "" if sites.names_known else _render_dns_hint(sites, address)
+    footer = "" if sites.names_known or not sites.needed_names else _render_dns_hint(sites, address)
     footer += (
         f'<p><a href="/{escape(certificate_page)}">Open the sites by HTTPS without a warning</a></p>\n'
         if certificate_page
@@ -58,7 +58,7 @@ def _render_site_item(site: Site, count: int, address: IPAddress) -> str:
 
 def _render_dns_hint(sites: Sites, address: IPAddress) -> str:
     """Return the HTML that lists the site names which the user has to enter in the router."""
-    lines = "".join(f"<li><code>{escape(name)}</code> → <code>{address}</code></li>" for name in sites.names)
+    lines = "".join(f"<li><code>{escape(name)}</code> → <code>{address}</code></li>" for name in sites.needed_names)
     return f"<p>If a name does not open, enter it in your router, or your DNS server:</p>\n<ul>{lines}</ul>\n"
 
 

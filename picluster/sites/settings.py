@@ -11,6 +11,8 @@ FRONT_DOOR = "front-door"
 UNIT = "haproxy.service"
 DROP_IN = f"/etc/systemd/system/{UNIT}.d/sites.conf"
 HTTP_PORTS = (80, 443)
+OVERVIEW_PAGE = "sites.html"
+"""The path at which the bare address lists the sites, also if a site has that address."""
 GUARDS_CONFIRMED = "/run/picluster/guards-confirmed"
 """The file without which the front door does not start (`picluster.sites.missed_guards`)."""
 
@@ -44,6 +46,8 @@ class Site:
     """The networks whose visitors are let in. None lets in everybody, and an empty list nobody."""
     https_only: bool = False
     """Whether a request by plain HTTP is redirected to HTTPS, before any password is asked for."""
+    bare_address: str = ""
+    """The front door's address as the host of a URL, if the site also gets the requests for it. It then needs no DNS."""
 
     @property
     def key(self) -> str:
@@ -63,8 +67,9 @@ class Site:
     @property
     def url(self) -> str:
         """The URL at which visitors open the site, or `name:port` for plain TCP."""
+        host = self.bare_address or self.name
         return (
-            f"{'https' if self.https_only else 'http'}://{self.name}{self.path.removesuffix(EXACT) or '/'}"
+            f"{'https' if self.https_only else 'http'}://{host}{self.path.removesuffix(EXACT) or '/'}"
             if self.listen is None
             else f"{self.name}:{self.listen}"
         )
@@ -86,6 +91,16 @@ class Sites:
     def names(self) -> tuple[str, ...]:
         """The host names of all sites, without duplicates."""
         return tuple(dict.fromkeys(site.name for site in self.sites))
+
+    @property
+    def bare_site(self) -> Site | None:
+        """The site that opens at the front door's address."""
+        return next((site for site in self.sites if site.bare_address), None)
+
+    @property
+    def needed_names(self) -> tuple[str, ...]:
+        """The host names that devices have to resolve."""
+        return tuple(dict.fromkeys(site.name for site in self.sites if not site.bare_address))
 
     @property
     def http_names(self) -> tuple[str, ...]:

@@ -167,3 +167,15 @@ port = 8123
         with served(place):
             visitor.join()
     assert answers == [200]
+
+
+def test_the_bare_address_opens_its_site_with_its_guards_and_keeps_the_own_pages(tmp_path):
+    closed = '[sites."photos.home/admin"]\nservice = "photos"\nport = 8000\nallow = []\n'
+    with nodes(), Door(tmp_path, f"bare_address = true\n{closed}").open() as door:
+        assert {door.ask("192.168.1.50:80")[1] for _ in range(12)} == {"pi1 http", "pi2 http", "pi3 http"}
+        assert door.ask("192.168.1.50", "/admin")[0] == 403
+        status, page = door.ask("192.168.1.50", "/sites.html")
+        assert (status, '<a href="//192.168.1.50/">photos.home</a>' in page) == (200, True)
+        assert door.ask("192.168.1.50", "/home-root.crt") == (200, "this is home-root.crt")
+        assert door.ask("photos.home", "/sites.html")[1].endswith(" http")
+        assert door.ask("elsewhere.home")[0] == 404

@@ -116,3 +116,18 @@ def test_a_site_needs_an_address_without_a_service_that_runs_once():
     with pytest.raises(InventoryError, match=r"need a floating address of their own\. Add a section \[addresses\.web\]"):
         load(text, "home.toml")
     assert load(f'{text}[sites]\naddress = "home"\n', "home.toml").setting(Sites).address == "home"
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        (f"{PHOTOS}listen = 5000\n", "needs no name"),
+        (f"{PHOTOS}https_only = true\n", "HTTPS needs a name"),
+        (PHOTOS + PHOTOS.replace('.home"', '.home/admin"'), "with all its paths"),
+        (f"{PHOTOS}bare_address = true\n{PHOTOS.replace('.home', '.lan')}", "photos.home already has the address"),
+    ],
+)
+def test_only_one_whole_http_site_can_have_the_bare_address(text, problem):
+    [(key, said)] = mistakes(f"{text}bare_address = true\n")
+    assert key.endswith(".bare_address")
+    assert problem in said

@@ -394,6 +394,7 @@ ROWS = (
         users=('"family"', '"friends"'),
         allow=('["192.168.1.0/24"]', "[]"),
         https_only=FLAG,
+        bare_address=FLAG,
         listen=("5432", "5433"),
     ),
     *rows(
