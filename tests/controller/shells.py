@@ -145,6 +145,8 @@ class Status:
         self.inventory = inventory
         self.holder = holder
         self.running = set(inventory.node_names)
+        self.fresh: set[str] = set()
+        """The nodes without picluster."""
         self.maintained: set[str] = set()
         self.failed_parts = {}
         """By node, as the others have last heard."""
@@ -153,6 +155,8 @@ class Status:
 
     def of(self, node: str) -> tuple[int, Sequence[str]]:
         """What the control socket of that node says."""
+        if node in self.fresh:
+            return 0, [json.dumps({"error": "its agent does not answer: it is not running", "is_fresh": True})]
         if node not in self.running:
             return 1, ["ConnectionRefusedError: [Errno 111] Connection refused"]
         nodes = tuple(self._view(one) for one in self.inventory.node_names)

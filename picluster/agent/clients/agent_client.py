@@ -17,7 +17,7 @@ from picluster.errors import ControlError
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import RelayedRequest, Reply
 
-RELAY = """import json, socket, sys
+RELAY = """import json, os, socket, sys
 print(flush=True)
 for request in sys.stdin.buffer:
     try:
@@ -26,8 +26,12 @@ for request in sys.stdin.buffer:
             agent.connect("/run/picluster/agent.sock")
             agent.sendall(request)
             answer = json.loads(agent.makefile("rb").readline())
-    except (OSError, ValueError) as error:
-        answer = {"error": f"its agent does not answer: {type(error).__name__}: {error}"}
+    except (FileNotFoundError, ConnectionRefusedError):
+        answer = {"error": "its agent does not answer: it is not running", "is_fresh": not os.path.lexists("/opt/picluster")}
+    except OSError as error:
+        answer = {"error": f"its agent does not answer: {error.strerror or 'timed out'}"}
+    except ValueError:
+        answer = {"error": "its agent does not answer: it closed the connection"}
     print(json.dumps(answer), flush=True)"""
 """The program that relays requests on the node. It connects for each request, so it outlives a restart of the agent. Its
 first line ends what the login has printed."""
@@ -35,6 +39,10 @@ COMMAND = f"python3 -IS -c {shlex.quote(RELAY)}"
 """The command that starts the relay. With `-IS` nothing is imported from the login's home, and Python starts sooner."""
 ANSWER_TIMEOUT_S = 30.0
 Value = TypeVar("Value")
+
+
+class NotSetUpError(ControlError):
+    """The node has no agent, because picluster is not installed there."""
 
 
 class AgentRequest(RelayedRequest[Value]):
@@ -83,6 +91,8 @@ def _read_answer(reply: Reply) -> dict[str, Any]:
         answer = None
     if not isinstance(answer, dict):
         raise ControlError(f"its agent does not answer: {last_line}")
+    if answer.get("is_fresh"):
+        raise NotSetUpError("it is not set up yet. Run: picluster up")
     if not answer.get("ok"):
         raise ControlError(str(answer.get("error", "its agent refused without giving a reason")))
     return answer

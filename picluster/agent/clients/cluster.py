@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
-from picluster.agent.clients.agent_client import AskAgent, GetAgentStatus
+from picluster.agent.clients.agent_client import AskAgent, GetAgentStatus, NotSetUpError
 from picluster.agent.clients.agents import SERVICE_CHANGE_TIMEOUT_S, STALE_REPORT_S, Agents
 from picluster.agent.clients.health import (
     AgentReport,
@@ -79,6 +79,8 @@ class Cluster(Agents):
         """Nodes that were not reached: each is tried once, so that it does not delay every later check."""
         self.silent_nodes: dict[str, str] = {}
         """Nodes that did not report their state when last asked, and why."""
+        self.fresh_nodes: tuple[str, ...] = ()
+        """The silent nodes on which picluster is not installed."""
 
     # ── asking ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -95,6 +97,9 @@ class Cluster(Agents):
         nodes_to_ask = [node for node in self.inventory.nodes if node.name not in self._unreachable_nodes]
         outcomes = send_quietly(self.pool, nodes_to_ask, GetAgentStatus(), ANSWER_S)
         self._unreachable_nodes |= {name for name, outcome in outcomes.items() if isinstance(outcome.failure, AccessError)}
+        self.fresh_nodes = tuple(
+            node.name for node in nodes_to_ask if isinstance(outcomes[node.name].failure, NotSetUpError)
+        )
         for name, outcome in outcomes.items():
             if outcome.ok:
                 self.silent_nodes.pop(name, None)

@@ -23,6 +23,8 @@ def suggest_next_commands(
     inventory_option = f" -i{inventory}" if inventory else ""
     failed = [node.node for node in report.failed]
     commands = []
+    if report.fresh_nodes and not failed:
+        return [f"To set up {join_with_and(report.fresh_nodes)} too: picluster up{inventory}"]
     if report.troubles and not failed:
         commands += [
             f"To find the cause: picluster doctor{inventory_option}",

@@ -75,6 +75,10 @@ class Report:
     """The new apps whose successors have passed a rehearsal."""
     untried: tuple[str, ...] = ()
     """The lines of `takeovers` about the other apps."""
+    fresh_nodes: tuple[str, ...] = ()
+    """The nodes that the run left out, and that are not set up yet."""
+    page: str = ""
+    """The line that says which site opens at the bare floating address."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:

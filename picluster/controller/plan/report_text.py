@@ -26,6 +26,7 @@ def format_report(report: Report, apps: Collection[str] = (), *, verbose: bool =
         *_format_nodes(report.nodes, merges=is_crowded),
         *_describe_holders({name: node for name, node in holders.items() if node and (verbose or name not in apps)}),
         *app_lines,
+        *filter(None, [report.page]),
         *(f"! {warning}".replace("\n", "\n    ") for warning in report.warnings),
         *(f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*troubles, *report.unmet)),
     ]

@@ -18,6 +18,7 @@ from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.vitals import CompanionStatus
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.app_rows import merge_app_parts
 from picluster.core.texts.app_table import AppRow, build_app_row
 from picluster.core.texts.node_failures import describe_failures_by_reason
@@ -32,6 +33,7 @@ from picluster.services.rehearsals.waiting import format_takeover_lines, list_ta
 from picluster.services.updates.requests import IsAtWork
 from picluster.services.updates.rollout import ANSWER_S
 from picluster.sites.acme.waiting import wait_for_public_certificates
+from picluster.sites.settings import Sites
 
 SETTLING_S = 1.0
 COMPANION_S = 20.0
@@ -59,7 +61,9 @@ class Verification:
         """
         if (health := self._ask_health(report.nodes, changed=changed)) is None:
             return report
-        return replace(report, standing=health, troubles=(*report.troubles, *self._list_problems(health)))
+        fresh = tuple(name for name in self._cluster.fresh_nodes if all(node.node != name for node in report.nodes))
+        problems = self._list_problems(health, fresh)
+        return replace(report, standing=health, troubles=(*report.troubles, *problems), fresh_nodes=fresh)
 
     def await_services(self, report: Report, services: Sequence[Service], plan: Plan, untouched: Collection[str]) -> Report:
         """Wait until these services have answered or failed, and return the report with the failures and the present
@@ -86,7 +90,13 @@ class Verification:
             standing=replace(report.standing, holders={**report.standing.holders, **holders}),
             troubles=(*(self._explain_silent_service(service) for service in silent if not service.is_minor), *uncertified),
             warnings=tuple(self._explain_silent_service(service) for service in silent if service.is_minor),
+            page="" if silent else self._describe_page(services),
         )
+
+    def _describe_page(self, services: Sequence[Service]) -> str:
+        sites = self._inventory.setting(Sites)
+        site = sites.bare_site if sites and any(service.answers_at for service in services) else None
+        return f"{site.key} is at {site.url}" if site else ""
 
     def await_takeovers(self, report: Report, new: Collection[str]) -> Report:
         """Wait for the first rehearsal of the `new` apps. Return the report with their successors, and with the apps that
@@ -206,9 +216,17 @@ class Verification:
             self._end_progress(node.name)
         return health
 
-    def _list_problems(self, health: ClusterHealth) -> tuple[str, ...]:
+    def _list_problems(self, health: ClusterHealth, fresh: Sequence[str]) -> tuple[str, ...]:
         """Return the problems of the cluster: silent nodes, what the agents report, and held addresses that do not answer a
-        probe from this machine."""
+        probe from this machine. What merely follows from the `fresh` nodes is left out."""
+        silent_nodes = {name: reason for name, reason in self._cluster.silent_nodes.items() if name not in fresh}
+        problems = describe_failures_by_reason(silent_nodes)
+        if fresh:
+            problems.append(f"{join_with_and(fresh)} {'is' if len(fresh) == 1 else 'are'} not set up yet")
+            configuration = self._inventory.configuration
+            if not configuration.has_quorum([voter for voter in configuration.voters if voter not in fresh]):
+                return (*problems[:-1], f"{problems[-1]}, so the cluster has no majority and cannot start")
+            health = replace(health, unheard={name: count for name, count in health.unheard.items() if name not in fresh})
         addresses = [address for address in self._inventory.configuration.addresses if health.holders.get(address.name)]
         holders = {address.name: self._node_named(str(health.holders[address.name])) for address in addresses}
         # The SSH port of an old address is passed on.
@@ -220,7 +238,7 @@ class Verification:
             f"though {holders[floating.name].name} holds it"
             for floating in silent
         )
-        return (*describe_failures_by_reason(self._cluster.silent_nodes), *health.describe_problems(), *unreached)
+        return (*problems, *health.describe_problems(), *unreached)
 
     def _end_progress(self, node: str) -> None:
         """Tell the progress display that the work on this node has ended."""

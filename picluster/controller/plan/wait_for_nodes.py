@@ -219,4 +219,6 @@ def merge_plans_and_reports(
         untried=tuple(line for report in current_reports for line in report.untried),
         warnings=tuple(warning for report in current_reports for warning in report.warnings),
         failed_updates=failed_updates,
+        fresh_nodes=current_reports[0].fresh_nodes if current_reports else (),
+        page=current_reports[0].page if current_reports else "",
     )

@@ -34,7 +34,7 @@ def _suggest_command(
     if inventory is None:
         return "picluster new home"
     if inventory.node(machine.node) is not None:
-        return f"picluster up {inventory_name} --limit {machine.node}"
+        return f"picluster up {inventory_name}"  # one Pi alone is no cluster yet
     name = (
         machine.node
         or _custom_host_name(machine)

@@ -38,7 +38,7 @@ def test_modules_in_the_home_of_the_login_are_not_imported(tmp_path: Path) -> No
     line = line.replace("python3", shlex.quote(sys.executable), 1)
     done = subprocess.run(["sh", "-c", line], input="{}\n", cwd=tmp_path, capture_output=True, text=True, check=False)
     assert not (tmp_path / "imported").exists()
-    assert "FileNotFoundError" in done.stdout
+    assert json.loads(done.stdout)["error"] == "its agent does not answer: it is not running"
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ import pytest
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.install.agent import INVENTORY
+from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, find_duplicate_nodes, split_off_rolling_changes
@@ -238,6 +239,24 @@ def test_a_node_that_is_not_reached_is_called_once_in_a_run(stage: Stage, done_b
     assert stage.opened.count("pi2") == 1
     assert [one.node for one in report.failed] == ["pi2"]
     assert report.troubles == ("pi2 reaches 0 of the 2 voters needed",), "that it is away is told, and why only once"
+
+
+@pytest.mark.parametrize(
+    ("fresh", "trouble"),
+    [
+        (("pi3",), "pi3 is not set up yet"),
+        (("pi2", "pi3"), "pi2 and pi3 are not set up yet, so the cluster has no majority and cannot start"),
+    ],
+)
+def test_a_limited_first_run_says_that_the_others_are_not_set_up(stage: Stage, fresh: tuple[str, ...], trouble: str) -> None:
+    stage.status.fresh.update(fresh)
+    stage.status.running.difference_update(fresh)
+    with NodePool(stage.open, stage.heard.prompts()) as pool:
+        up = stage.up(pool, motd())
+        report = up.apply(up.survey([node for node in stage.inventory.nodes if node.name not in fresh]))
+    assert (report.troubles, report.exit_code) == ((trouble,), 1)
+    [advice] = suggest_next_commands(report, None, ["pi1"])
+    assert advice.endswith(": picluster up")
 
 
 def test_agents_are_restarted_without_calling_who_is_away(stage: Stage) -> None:

@@ -36,7 +36,7 @@ members of home
     member, version 0.1.0
 fresh cards of home
   pi4           192.168.1.24     -                  Pi 5 B    10000000abcdef04
-    next: picluster up home.toml --limit pi4
+    next: picluster up home.toml
   pi9           192.168.1.29     -                  -         -
     next: picluster node add pi9 home.toml
 Pis without an agent
@@ -44,7 +44,7 @@ Pis without an agent
     next: picluster node add pi6 home.toml --address 192.168.100.131
   raspberrypi   192.168.1.22     -                  Pi 4 B    -
     pi2 in the inventory, matched by its address
-    next: picluster up home.toml --limit pi2
+    next: picluster up home.toml
   raspberrypi-2 192.168.1.67     -                  -         -
     next: picluster node add pi7 home.toml --address 192.168.1.67
 members of other clusters
@@ -87,7 +87,7 @@ def test_json_says_the_same_for_programs() -> None:
         "node": "pi4",
         "by": "its card",
         "version": "",
-        "next": "picluster up home.toml --limit pi4",
+        "next": "picluster up home.toml",
     }
     assert (told["found"][1]["standing"], told["found"][1]["next"]) == ("foreign", "")
     assert told["offers"] == [{"node": "pi4", "by": "its card", "serial": "10000000abcdef04"}]

@@ -103,7 +103,7 @@ def test_a_fresh_card_is_found_recognised_and_written_down() -> None:
         "  name         address          MAC                model     serial",
         "fresh cards of home",
         f"  pi4          {PLACES[PI]}       {PI}  Pi 5 B    {CARD.serial}",
-        "    next: picluster up home.toml --limit pi4",
+        "    next: picluster up home.toml",
         "Pis without an agent",
         f"  raspberrypi  {PLACES[BOARD]}       {BOARD}  -         -",
         f"    next: picluster node add pi1 home.toml --address {PLACES[BOARD]}",
