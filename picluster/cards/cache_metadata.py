@@ -52,7 +52,7 @@ class CacheRecord:
             fields["date"] = datetime.date.fromisoformat(fields["date"])
             record = cls(**{name: fields.pop(name) for name in cls.__match_args__})
         except (KeyError, TypeError, RecursionError) as error:
-            raise ValueError(f"no record of an image: {error!r}") from None
+            raise ValueError("no record of an image") from error
         texts = (record.name, record.recipe)
         numbers = (record.size, record.content_size)
         digests = (record.sha256, record.content_sha256)

@@ -131,7 +131,7 @@ def parse_disks(report: str, swaps: str = "", *, loops: bool = False) -> tuple[D
         machine = _Machine(_parse_swap_devices(swaps), _find_btrfs_pools(disk_entries), names, loops)
         return tuple(_parse_disk(disk_entry, machine) for disk_entry in disk_entries if _is_disk(disk_entry))
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise ImageError(f"cannot parse lsblk's output: {error!r}. Update util-linux") from error
+        raise ImageError("cannot parse lsblk's output. Update util-linux") from error
 
 
 def require_writable_disk(all_disks: Collection[Disk], path: str) -> Disk:

@@ -106,7 +106,7 @@ class HttpDevice:
         except OSError as error:
             raise PowerError(f"{self} was unreachable when asked {purpose}: {error.strerror or error}") from error
         except http.client.HTTPException as error:
-            raise PowerError(f"{self} sent an invalid HTTP response when asked {purpose}: {type(error).__name__}") from error
+            raise PowerError(f"{self} sent an invalid HTTP response when asked {purpose}") from error
         finally:
             connection.close()
         return response.status, response.headers.get("WWW-Authenticate", ""), body

@@ -259,7 +259,7 @@ class WatchedTransport(paramiko.Transport):
         error: Exception | None = super().get_exception()
         if error is None or isinstance(error, paramiko.SSHException | EOFError | OSError):
             return error
-        protocol_error = paramiko.SSHException(f"{type(error).__name__}: {error}")
+        protocol_error = paramiko.SSHException(f"the server sent an invalid message ({error})")
         protocol_error.__cause__ = error
         return protocol_error
 

@@ -28,7 +28,7 @@ def store_archive(file: IO[bytes], directory: Path) -> str:
             configuration = _store_blob(_open_member(tar, docker_manifest["Config"]), directory, "config.v1+json")
             layers = [_store_blob(_open_member(tar, name), directory, "layer.v1.tar") for name in docker_manifest["Layers"]]
     except (tarfile.TarError, ValueError, LookupError) as error:
-        raise ImageError(f"the saved image cannot be parsed: {error!r}") from None
+        raise ImageError("the saved image cannot be parsed: it is incomplete, or not from docker save") from error
     manifest = {"schemaVersion": 2, "mediaType": MANIFEST_TYPES[0], "config": configuration, "layers": layers}
     return str(_store_blob(io.BytesIO(json.dumps(manifest).encode()), directory, "manifest.v1+json")["digest"])
 
