@@ -22,6 +22,7 @@ TESTED_BY = {
     "dhcp": DHCP,
     "dns": REAL_PROGRAMS,
     "file-server": REAL_PROGRAMS,
+    "hello": ("tests.machines.portable.test_first_cluster", "test_the_page_survives_a_pulled_plug_and_can_be_removed"),
     "home-assistant": HOUSEHOLD,
     "monitoring": REAL_PROGRAMS,
     "mosquitto": HOUSEHOLD,

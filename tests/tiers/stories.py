@@ -74,6 +74,7 @@ COVERED = {
     "moves/test_shared_folders": "apps/mounts apps/moves",
     "moves/test_taken_ports": "sites",
     "moves/test_walk_through": "apps/moves backup",
+    "portable/test_first_cluster": "controller/commands controller/plan apps/recipes sites services/install",
     "portable/test_first_evening": "core/portable provision/ssh",
     "portable/test_installation": "cli lab/demo",
     "portable/test_pi_as_controller": "provision/software controller/commands",

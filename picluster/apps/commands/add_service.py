@@ -23,6 +23,7 @@ from picluster.apps.recipes.commands.files import (
     plan_recipe_secrets,
 )
 from picluster.apps.recipes.commands.keep_choice import choose_keep, describe_keep, find_ssd_nodes
+from picluster.apps.recipes.commands.sites_address import settle_sites_address
 from picluster.apps.recipes.question import NODES, PASSWORD, list_member_names
 from picluster.apps.recipes.recipe import (
     USUAL_KEEP,
@@ -114,6 +115,7 @@ def add_recipe(
     filled = recipe.fill_in_answers(
         {**collect_recipe_facts(inventory), USUAL_KEEP: usual_keep, **answers}, os.urandom(SALT_BYTES)
     )
+    filled = settle_sites_address(document.text, str(path), filled)
     text = append_recipe_sections(document.text, str(path), filled)
     new_inventory = load(text, str(path))
     new_services = [service for service in new_inventory.services if service.name in (recipe.key, *recipe.companions)]
@@ -149,7 +151,8 @@ def add_recipe(
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
     if services := services_named(new_inventory, recipe.key):
         show_lines(*keep_lines, describe_survival(new_inventory, recipe.key, services))
-    show_next_steps(f"To deploy it: {format_up_command(path)}", filled.then)
+    urls = (f"Then open {url}" for service in new_services for url in service.sites)
+    show_next_steps(f"To deploy it: {format_up_command(path)}", *urls, filled.then)
     return 0
 
 

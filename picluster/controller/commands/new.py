@@ -5,8 +5,9 @@
     picluster new home --dry-run       print the inventory and write nothing
     picluster new home --node pi1 --node pi2 --witness nas --address web=192.168.1.200 --yes
 
-The defaults come from a scan of your network for Pis, the router and a free address. Nothing is ever
-overwritten. If the inventory exists, only missing secrets are created. See docs/start/first-cluster.md.
+The defaults come from a scan of your network for Pis, the router and a free address. The last question
+offers the recipe hello, a test page; --yes does not add it. Nothing is ever overwritten.
+If the inventory exists, only missing secrets are created. See docs/start/first-cluster.md.
 
 Exit code 0: done; 2: the answers are invalid, or there is no terminal for the prompts.
 """
@@ -57,10 +58,12 @@ from picluster.discovery.system.local_network import find_occupied_addresses, fi
 from picluster.errors import InventoryError, KernelError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory import load
+from picluster.inventory.commands.inventory_option import is_found_without_name
 from picluster.inventory.files import read_inventory
 from picluster.inventory.regions import validate_regions
 from picluster.provision.secrets import locate_secrets, make_secrets
 
+TEST_PAGE = "hello"
 LISTEN_S = 2.0
 PROBE_S = 0.6
 INVENTORY_MODE = 0o666
@@ -140,6 +143,9 @@ def run(options: NewOptions) -> int:
         print(json.dumps(preview, indent=2) if options.json else text, end="\n" if options.json else "")
         return 0
     path.parent.mkdir(parents=True, exist_ok=True)
+    if asks and has_keyboard():
+        text = offer_test_page(path, text)
+        inventory = load(text, str(path))
     # The secrets first: whoever finds the inventory finds them too.
     new_secrets = create_missing_secrets(path, inventory.node_names)
     create_inventory_file(path, text)
@@ -147,6 +153,27 @@ def run(options: NewOptions) -> int:
         show_message(f"! {secrets} cannot be used while others can read it; run: {suggest_make_private_command(secrets)}")
     print_summary(path, new_secrets, inventory, as_json=options.json)
     return 0
+
+
+def offer_test_page(path: Path, text: str) -> str:
+    """Ask whether to add the recipe `hello`. If so, write its files, and return the inventory's text with its sections."""
+    from picluster.apps.recipes.commands.catalogue import load_bundled_recipes  # noqa: PLC0415  only a person is asked
+    from picluster.apps.recipes.commands.files import create_secrets_and_files, plan_recipe_files  # noqa: PLC0415  as above
+    from picluster.apps.recipes.commands.sites_address import settle_sites_address  # noqa: PLC0415  as above
+    from picluster.apps.recipes.recipe import append_recipe_sections  # noqa: PLC0415  as above
+
+    answer = ask_at_terminal("Add a test page that shows which Pi answers? [Y/n] ", secret=False)
+    if answer.lower() not in ("", "y", "yes"):
+        return text
+    try:
+        filled = settle_sites_address(text, str(path), load_bundled_recipes()[TEST_PAGE].fill_in_answers({}))
+        new_text = append_recipe_sections(text, str(path), filled)
+        create_secrets_and_files(locate_secrets(path), {}, plan_recipe_files(path.parent, filled))
+    except (PiclusterError, OSError) as error:  # the other answers must not be lost
+        problem = f"{error.filename} cannot be written: {error.strerror}" if isinstance(error, OSError) else error
+        show_message(f"! the test page was not added: {problem}\n  To add it later: picluster services add {TEST_PAGE}")
+        return text
+    return new_text
 
 
 def choose_inventory_path(name: str, directory: Path | None) -> Path:
@@ -200,18 +227,18 @@ def print_summary(path: Path, new_secrets: Sequence[Path], inventory: Inventory,
     if as_json:
         print(json.dumps({"inventory": str(path), "secrets": [str(file) for file in new_secrets]}, indent=2))
         return
-    print(f"{path}  the inventory: review it and adjust it for your network")
+    print(f"{path}  the inventory, which describes the cluster")
     print(
         f"{locate_secrets(path)}/  {len(new_secrets)} new key files: keep them private"
         if new_secrets
         else "no keys are missing"
     )
-    steps = {
-        f"picluster check {path}": "checks and explains the inventory",
-        f"picluster image flash {inventory.node_names[0]}": "writes a card; repeat for each Pi without an OS",
-        "picluster services add": "lists recipes, or adds a Compose folder",
-        f"picluster up {path}": "installs the cluster on the Pis",
-    }
+    inventory_option = "" if is_found_without_name(path) else f" -i {path}"
+    flash = f"picluster image flash {inventory.node_names[0]}{inventory_option}"
+    steps = {flash: "writes a card; repeat for each Pi without an OS"}
+    if not inventory.services:
+        steps[f"picluster services add{inventory_option}"] = "lists recipes, or adds a Compose folder"
+    steps[f"picluster up {path}"] = "installs the cluster on the Pis"
     show_lines(*format_next_steps(format_table(steps.items())))
 
 

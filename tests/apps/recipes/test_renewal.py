@@ -85,7 +85,7 @@ def test_rights_that_the_owner_has_deleted_do_not_come_back(tmp_path):
 def test_every_answer_of_every_recipe_is_read_back(tmp_path, capsys):
     names = sorted(load_bundled_recipes().keys() - {"pihole"}, key=lambda name: name not in ("dns", "mosquitto"))
     for number, name in enumerate(names, start=60):
-        home = home_in(tmp_path, name, f"address=192.0.2.{number}", *ANSWERS.get(name, ()))
+        home = home_in(tmp_path, name, *[f"address=192.0.2.{number}"] * (name != "hello"), *ANSWERS.get(name, ()))
     before = files_of(tmp_path)
     capsys.readouterr()
     assert services(home, "renew") == 0

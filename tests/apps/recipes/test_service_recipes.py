@@ -61,7 +61,7 @@ def add(name, *words):
 
 
 def test_all_of_them_fit_into_one_home(home, capsys):
-    names = [name for name in load_bundled_recipes() if name not in ("pihole", "dhcp")]
+    names = [name for name in load_bundled_recipes() if name not in ("pihole", "dhcp", "hello")]
     for name in sorted(names, key=lambda name: name != "mosquitto"):
         add(name)
         shown = capsys.readouterr().err

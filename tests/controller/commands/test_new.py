@@ -38,7 +38,7 @@ from tests.support.verbs import call
 pytestmark = pytest.mark.slow
 
 PICLUSTER = (sys.executable, "-m", "picluster.cli.main")
-ANSWERS = ["192.168.1.0/24", "192.168.1.1", "pi1 pi2=192.168.1.22 pi3", "192.168.1.200", "admin", "Europe/Berlin"]
+ANSWERS = ["192.168.1.0/24", "192.168.1.1", "pi1 pi2=192.168.1.22 pi3", "192.168.1.200", "admin", "Europe/Berlin", "n"]
 
 
 def new(place: Path, *words: str) -> subprocess.CompletedProcess[str]:
@@ -138,8 +138,26 @@ def test_a_person_is_asked(tmp_path: Path) -> None:
     assert inventory.system.time_zone == "Europe/Berlin"
 
 
+@pytest.mark.parametrize(("answer", "services"), [("", ["hello", "front-door"]), ("n", [])])
+def test_the_test_page_is_offered(tmp_path: Path, answer: str, services: list[str]) -> None:
+    code, _, shown = conversation(tmp_path, [*ANSWERS[:-1], answer])
+    assert code == 0, shown
+    assert [service.name for service in load((tmp_path / "home.toml").read_text(), "home.toml").services] == services
+    assert (tmp_path / "hello/server.py").exists() == bool(services)
+
+
+def test_a_folder_in_the_way_of_the_test_page_costs_no_answers(tmp_path: Path) -> None:
+    (tmp_path / "hello").mkdir()
+    (tmp_path / "hello/server.py").write_text("mine")
+    code, _, shown = conversation(tmp_path, [*ANSWERS[:-1], "y"])
+    assert (code, "picluster services add hello" in shown) == (0, True)
+    assert load((tmp_path / "home.toml").read_text(), "home.toml").services == ()
+    assert (tmp_path / "hello/server.py").read_text() == "mine"
+
+
 def test_what_is_wrong_is_told_at_once_and_asked_again(tmp_path: Path) -> None:
     answers = ["192.168.1.0", "192.168.1.0/24", "10.0.0.1", "192.168.1.1", "Pi1", "", "192.168.1.999", "", "", "Mars", "UTC"]
+    answers += ["n"]
     code, _, shown = conversation(tmp_path, answers)
     assert code == 0, shown
     for sentence in (
@@ -157,7 +175,7 @@ def test_what_is_wrong_is_told_at_once_and_asked_again(tmp_path: Path) -> None:
 
 def test_what_options_have_said_is_not_asked_and_two_pis_are_asked_for_a_third(tmp_path: Path) -> None:
     words = ["--node", "pi1", "--node", "pi2", "--subnet", "10.0.0.0/24", "--user", "me", "--time-zone", "UTC"]
-    code, _, shown = conversation(tmp_path, ["10.0.0.1", "nas=10.0.0.5", "dns=10.0.0.200"], *words)
+    code, _, shown = conversation(tmp_path, ["10.0.0.1", "nas=10.0.0.5", "dns=10.0.0.200", "n"], *words)
     assert code == 0, shown
     assert "A third machine that only votes" in shown
     assert "Your home network" not in shown

@@ -53,7 +53,7 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
     """Whatever can be found on the network is found: Enter takes it."""
     until_named(stage)
     said = stage.picluster(
-        "new", "home", answers=[*[(r"\]: $", "")] * 3, (r"\]: $", f"web={WEB}"), *[(r"\]: $", "")] * 2]
+        "new", "home", answers=[*[(r"\]: $", "")] * 3, (r"\]: $", f"web={WEB}"), *[(r"\]: $", "")] * 2, (r"n\] $", "n")]
     ).text
     assert "The Pis: a number, such as 3, or names, with optional addresses: pi1=192.168.1.21 [pi1 pi2 pi3]" in said
     assert (stage.desk / "home.toml").read_text().count("\nmac = ") == 3

@@ -109,7 +109,7 @@ def _check_preset_names(recipe: ServiceRecipe, preset_answers: Mapping[str, str]
     settable_names = ", ".join(name for name, question in questions.items() if question.kind != PASSWORD)
     for name in preset_answers:
         if name not in questions:
-            raise PiclusterError(f"--set {name}: unknown setting. {recipe.key} accepts {settable_names}")
+            raise PiclusterError(f"--set {name}: unknown setting. {recipe.key} accepts {settable_names or 'none'}")
         if questions[name].kind == PASSWORD:
             problem = "other users could see a password on the command line"
             raise PiclusterError(f"--set {name}: {problem}. Put it in {secrets / questions[name].secret} (chmod 600)")
