@@ -28,6 +28,7 @@ APPS = ("notes", "monitoring", "mqtt", "sensor")
 QUESTIONS = {
     r"without a password from now on\? \[y/N\] $": "n",
     r"[Pp]assword[^\n]*: $": PASSWORD,
+    r"test page[^\n]*\[Y/n\] $": "n",
     YES: "y",
     r"\[Y/n\] $": "y",
     r"\]: $": "",

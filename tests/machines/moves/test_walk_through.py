@@ -1,4 +1,4 @@
-"""Types the commands of the manual's first walk-through, and compares their output with that on the page."""
+"""Types the commands of the manual's migration tutorial, and compares their output with that on the page."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from tests.support.manual import ROOT, list_blocks, list_examples
 
 pytestmark = home.pytestmark
 
-PAGE = ROOT / "docs/start/first-cluster.md"
+PAGE = ROOT / "docs/start/from-docker.md"
 
 
 def reduce_to_words(text):

@@ -30,8 +30,8 @@ volumes:
   library:
 """
 SECRET = "s3cret-of-the-app"
-ENTER = (r"\]: $", "")
-VERBS = ["new", "image", "services", "up", "notify", "drill"]
+ENTER = (r"\]:? $", "")
+VERBS = ["new", "image", "up", "watch", "services", "up", "notify", "drill"]
 
 
 def readme_lines():
@@ -61,8 +61,8 @@ def type_line(stage, *words, answers=(), codes=(0,)):
 
 @fresh(3, most_s=1200.0)
 def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
-    """The Pis have a system, so the README's line for cards is left out, as its comment says. Every answer is the default or
-    a yes, except for the server of the messages, which is the test's own."""
+    """The Pis have a system, so the README's line for cards is left out, as its comment says; so is `watch`. Every
+    answer is the default or a yes, except for the server of the messages, which is the test's own."""
     lines = {words[0]: words for words in readme_lines()}
     folder = stage.desk / lines["services"][-1]
     folder.mkdir()
@@ -74,14 +74,15 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         stack.enter_context(serving(images, stage.world.controller))
         with stage.world.controller.enter():
             inbox = stack.enter_context(receiving("10.77.0.4"))
-        assert "found 3 new Pis" in type_line(stage, *lines["new"], answers=[ENTER] * 6)
-        type_line(stage, *lines["services"], answers=[ENTER] * 2)
+        assert "found 3 new Pis" in type_line(stage, *lines["new"], answers=[ENTER] * 7)
         logins = [(YES, "all"), (PROMPT, PASSWORD), (rf"without a password.*{YES}", "y"), (rf"Apply.*{YES}", "y")]
-        plan = type_line(stage, *lines["up"], answers=logins).partition("Apply this")[0]
-        plan = plan.rpartition("changes on 3 of 3 nodes")[2]
-        assert "/etc/" not in plan
+        first_plan, _, result = type_line(stage, *lines["up"], answers=logins).partition("Apply this")
+        assert "sudo no longer asks" in first_plan.rpartition("You will notice:")[2]
+        assert "http://10.77.0." in result
+        type_line(stage, *lines["services"], answers=[ENTER] * 2)
+        plan = type_line(stage, *lines["up"], answers=logins[-1:]).partition("Apply this")[0]
+        assert "/etc/" not in first_plan.rpartition("changes on 3 of 3 nodes")[2] + plan
         assert f"{folder.name} starts with 2 containers at 10.77.0." in plan
-        assert "sudo no longer asks" in plan.partition("You will notice:")[2]
         type_line(stage, *lines["notify"], answers=[(r"\]: $", inbox.url), (r"token.*: $", ""), (YES, "y")])
         assert inbox.titles
         for name in stage.names:
