@@ -135,7 +135,7 @@ def test_no_inventory_ends_in_a_traceback(seed):
 @pytest.mark.parametrize("file", RECIPES, ids=lambda file: file.stem)
 def test_no_recipe_ends_in_a_traceback(file):
     random, text = Random(file.stem), file.read_text(encoding="utf-8")
-    text += "" if "\n[questions" in text else "[questions]\n"
+    text += "" if "\n[questions" in text else '[questions]\nport = { words = "Port", kind = "word", proposal = "80" }\n'
     head, questions, rest = re.split(r"(?ms)^(\[questions.*?)(?=^\[(?!questions)|\Z)", text, maxsplit=1)
     for _ in range(100):
         with suppress(PiclusterError):
