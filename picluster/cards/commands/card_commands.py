@@ -156,7 +156,8 @@ def _write_cards(
     exit_code = flash_and_report(settings, chosen, nodes, jobs, {name: disk.path for name, disk in disks.items()})
     if not exit_code and not settings.in_json:
         node_names = " and ".join(devices_by_node)
-        print(f"Next: put the card into {node_names}, power on, then run picluster up {cluster.path} --wait 10m")
+        others = "; write the other Pis' cards if they need one" * (len(cluster.inventory.nodes) > len(nodes))
+        print(f"Next: put the card into {node_names} and power on{others}; then run picluster up {cluster.path} --wait 10m")
     return exit_code
 
 
