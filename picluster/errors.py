@@ -20,12 +20,21 @@ PiclusterError
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 
+def drop_error_numbers(text: str) -> str:
+    """Remove the `[Errno 2]` that Python puts before the system's own words when a message quotes an OSError."""
+    return re.sub(r"\[(?:Errno|WinError) -?\d+\] ", "", text)
+
+
 class PiclusterError(Exception):
     """The base class: catching it catches every error that picluster raises on purpose, and no bug."""
+
+    def __str__(self) -> str:
+        return drop_error_numbers(super().__str__())
 
 
 @dataclass(frozen=True, slots=True)

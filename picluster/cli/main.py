@@ -23,7 +23,7 @@ from picluster.cli.verbs import COMPOSE_WORDS, VERB_SYNONYMS, VERBS
 from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_forbidden_path_entries
-from picluster.errors import InventoryError, PiclusterError
+from picluster.errors import InventoryError, PiclusterError, drop_error_numbers
 
 CONSOLE_LIBRARIES = {
     "cryptography": ("cryptography", "which is needed for keys and certificates"),
@@ -110,7 +110,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 1
     except OSError as error:
         # From a file or device that the user named, such as a full disk for the output; the message names it.
-        print(f"{program}: {error}", file=sys.stderr)
+        print(f"{program}: {drop_error_numbers(str(error))}", file=sys.stderr)
         discard_output()
         return 2
     return code

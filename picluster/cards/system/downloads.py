@@ -334,8 +334,8 @@ def _translate_download_errors(url: str) -> Iterator[None]:
         raise kind(reason.strerror or str(reason) if isinstance(reason, OSError) else str(reason)) from None
     except TimeoutError:
         raise _SilenceError("timed out") from None
-    except http.client.HTTPException as error:
-        raise _TemporaryError(f"the connection closed unexpectedly ({type(error).__name__})") from None
+    except http.client.HTTPException:
+        raise _TemporaryError("the connection closed unexpectedly") from None
     except OSError as error:
         raise _TemporaryError(error.strerror or str(error)) from None
 

@@ -150,7 +150,7 @@ class DockerHost:
             volumes = json.loads(self.run_script('docker volume inspect "$@"', *names)) if names else []
             return parse_docker_projects(containers, {volume["Name"]: volume for volume in volumes})
         except (ValueError, LookupError, TypeError) as error:
-            raise PiclusterError(f"cannot parse Docker's output on {self.name}: {error!r}") from None
+            raise PiclusterError(f"cannot parse Docker's output on {self.name}. Try docker inspect there") from error
 
     def read_project(self, name: str) -> OldProject | None:
         """Ask Docker for the project with this name, and return None if there is none."""
