@@ -71,6 +71,7 @@ OTHERS = {
     "apps/moves/commands": ROLES["commands"] | {"shutil", "threading"},
     "provision/commands/early_login": ROLES["commands"] | {"threading"},
     "backup/secrets": {"pathlib"},
+    "lights/board_glyphs": {"rich"},
     "lights/lamp_glyphs": {"rich"},
     "apps/missing_files": {"pathlib"},
     "apps/compose/project": {"os", "pathlib"},

@@ -45,6 +45,11 @@ def draw_state_lamp(state: NodeState, light: Light, frame: Frame) -> Piece:
     return glyph, word_style(state) if light.colour is None else _LIT[light.colour, light.pattern]
 
 
+def get_lit_style(colour: Colour, pattern: Pattern) -> Style:
+    """Return the style by which `apply_blinking` knows a lamp with this pattern."""
+    return _LIT[colour, pattern]
+
+
 def apply_blinking(lines: Sequence[Line], now_ns: int) -> list[Line]:
     """Return the lines with those blinking lamps dimmed that are off at `now_ns`, so that blinking needs no new drawing."""
     dark_patterns = {pattern for pattern in Pattern if not is_lit_at(pattern, now_ns)}

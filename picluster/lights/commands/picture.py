@@ -10,18 +10,17 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from rich.cells import cell_len
 from rich.console import Console
-from rich.style import Style
 
 from picluster.core.console.canvas import Frame, Line, Piece, RenderableLines
 from picluster.core.console.glyphs import Glyphs
 from picluster.core.console.palette import BAD, NAME, PLAIN, QUIET, WARNING
-from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
-from picluster.core.vitals import Verdict, judge, troubles, unwell
-from picluster.lights.boards import BUTTON_PART, LEDS_PART, ONBOARD, Colour, Wiring
-from picluster.lights.colour_fallback import AMBER_OF_TWO, Colours, Glow, adapt_light_to_lamp, assign_panel_lights
-from picluster.lights.lamp_glyphs import LAMPS, word_style
-from picluster.lights.state_colours import LIGHTS, Pattern, light_of
+from picluster.core.vitals import Verdict, judge, troubles
+from picluster.lights.board_glyphs import LampLayout, compute_glows, have_leds_failed
+from picluster.lights.boards import BUTTON_PART, LEDS_PART, Colour, Wiring
+from picluster.lights.colour_fallback import Glow
+from picluster.lights.lamp_glyphs import word_style
+from picluster.lights.state_colours import Pattern
 
 PATTERN_LABELS: Mapping[Pattern, str] = {
     Pattern.SOLID: "steady",
@@ -35,37 +34,6 @@ PATTERN_LABELS: Mapping[Pattern, str] = {
 CAPTION_WIDTH = 21
 LAMPS_GAP = "  "
 BOARDS_GAP = "   "
-
-
-@frozen_dataclass
-class LampLayout:
-    """The lamps of a board, from left to right."""
-
-    lamps: Sequence[Colours]
-    mixed: bool = False
-    """Whether a lamp is one light of any colour, instead of one LED for each colour."""
-
-    @classmethod
-    def from_wiring(cls, wiring: Wiring) -> LampLayout:
-        """Return the lamps, each with its available colours, that a board with this wiring has."""
-        if wiring.strip:
-            return cls([Colours(Colour)] * wiring.strip.pixels, mixed=True)
-        if wiring.board == ONBOARD:
-            return cls([AMBER_OF_TWO])
-        return cls([Colours(lamp) for lamp in wiring.lamps], mixed=wiring.board == "rgb")
-
-    def draw_rows(self, lit: Sequence[Colours], frame: Frame) -> Iterator[list[Piece]]:
-        """Yield rows of LED glyphs with the colours in `lit` switched on. The LEDs of one lamp stand below each other."""
-        if self.mixed:
-            yield [_draw_led(frame, _mix_colours(colours) if colours else None) for colours in lit]
-            return
-        for colour in Colour:
-            if any(colour in lamp for lamp in self.lamps):
-                pairs = zip(self.lamps, lit, strict=True)
-                yield [
-                    _draw_led(frame, colour, colour in lit_colours) if colour in lamp else (" ", PLAIN)
-                    for lamp, lit_colours in pairs
-                ]
 
 
 def draw_boards(
@@ -103,22 +71,14 @@ def _draw_board(
     """Draw one board with its node's name, its lamps and their meaning, in lines of exactly this width."""
     layout = LampLayout.from_wiring(wiring)
     count = len(layout.lamps)
-    # An observer may have received nothing from it yet: then the node may be without power.
-    is_unknown = node.state is NodeState.STARTING and node.heard_s is None
-    own_light = LIGHTS[NodeState.SILENT] if is_unknown else light_of(node, unwell=unwell(node.vitals))
-    have_failed = any(failure.part == LEDS_PART for failure in node.failed_parts)
-    own_light = LIGHTS[NodeState.SILENT] if have_failed else own_light
-    lights = [own_light] * count
-    if wiring.panel and own_light.colour is not None:
-        lights = list(assign_panel_lights(nodes, count, [node.name for node in nodes if unwell(node.vitals)]))
-    glows = [adapt_light_to_lamp(light, colours) for light, colours in zip(lights, layout.lamps, strict=True)]
+    glows = compute_glows(node, wiring, nodes)
     lit = [glow.colours if now_ns is None else glow.colours_at(now_ns) for glow in glows]
     lamps = list(layout.draw_rows(lit, frame))
     if wiring.panel:
         lamps.append([(str(number % 10), QUIET) for number in range(1, count + 1)])
     captions = [
         *_describe_node(node, width - count - len(LAMPS_GAP), frame),
-        ("shows every node" if wiring.panel and not have_failed else _describe_glow(glows), QUIET),
+        ("shows every node" if wiring.panel and not have_leds_failed(node) else _describe_glow(glows), QUIET),
     ]
     name = frame.fit(node.name, min(cell_len(node.name), width - 2))
     rows: list[list[Piece]] = [[(name, NAME), (f" {frame.glyphs.rule * (width - cell_len(name) - 1)}", QUIET)]]
@@ -149,17 +109,3 @@ def _describe_glow(glows: Sequence[Glow]) -> str:
     colours = glows[0].colours
     names = "+".join(colour.value for colour in Colour if colour in colours) if len(colours) < 3 else "all"
     return f"{names}, {PATTERN_LABELS[glows[0].pattern]}" if colours else PATTERN_LABELS[glows[0].pattern]
-
-
-def _mix_colours(colours: Colours) -> Colour:
-    """Return the colour that these LEDs in one place look like: amber for red and green, and otherwise one of theirs."""
-    return Colour.AMBER if colours == AMBER_OF_TWO else next(iter(colours))
-
-
-def _draw_led(frame: Frame, colour: Colour | None, lit: bool = True) -> Piece:
-    """Return the glyph and style of one LED: bright if `lit`, and otherwise dim. A `colour` of None is an LED that can have
-    any colour, and is drawn dark regardless of `lit`."""
-    dark, bright = frame.glyphs.led
-    if colour is None:
-        return dark, QUIET
-    return (bright, Style(color=LAMPS[colour], bold=True)) if lit else (dark, Style(color=LAMPS[colour], dim=True))
