@@ -13,7 +13,8 @@ from picluster.cli.help_text import PURPOSE, format_sections
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.console.parser import parse_options
 from picluster.core.model.snapshot import ClusterSnapshot, Health
-from picluster.core.texts.survival import describe_counts, judge_survival
+from picluster.core.texts.headlines import list_headlines
+from picluster.core.texts.survival import describe_counts
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, find_inventory, list_inventories
 
@@ -115,7 +116,7 @@ def describe_state(snapshot: ClusterSnapshot) -> str:
     """Return the cluster's health, whether it would survive a dead Pi, and its worst problems."""
     headline = f"{snapshot.cluster} is {snapshot.health.value}: {describe_counts(snapshot)}."
     problems = _format_problems([str(problem) for problem in list_cluster_problems(snapshot)])
-    return "\n".join([_wrap(headline), _wrap(judge_survival(snapshot).text), problems]).rstrip()
+    return "\n".join([_wrap(headline), *(_wrap(line.text) for line in list_headlines(snapshot)), problems]).rstrip()
 
 
 def offer_next_commands(snapshot: ClusterSnapshot) -> str:

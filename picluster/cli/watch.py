@@ -18,6 +18,7 @@ import sys
 import time
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from picluster.agent.commands.agent_access import (
@@ -30,22 +31,25 @@ from picluster.agent.commands.observer_session import (
     observe_cluster,
     open_feed,
 )
+from picluster.agent.observation.observer import SnapshotFeed
 from picluster.agent.requests import GetOwnNode
 from picluster.core.conditions.cluster import build_status_json
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.options import flag, option
+from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.system.child_command import ChildCommand
 from picluster.dashboard.actions import ClusterActions, CommandArguments
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.commands.status import EXIT_CODES
 from picluster.dashboard.export import render_for_stdout, render_svg
-from picluster.dashboard.live import Source
+from picluster.dashboard.live import Source, Wirings
 from picluster.dashboard.live import run as run_dashboard
 from picluster.dashboard.screen import View
 from picluster.errors import ControlError, PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory, inventory_option
+from picluster.lights.boards import Wiring, wiring_of
 
 REFRESH_S = 1.0
 PROGRAM = (sys.executable, "-m", "picluster.cli.main")
@@ -74,12 +78,14 @@ def run(options: WatchOptions) -> int:
         snapshot = observe_cluster(options)[0] if path else read_local_status(options.run_dir).cluster
         return output_snapshot(snapshot, options.picture, in_json=options.json)
     with ExitStack() as undo:
+        wirings: Wirings = dict
         if path is None:
             source: Source = LocalAgentFeed(options.run_dir).latest
         else:
             feed = open_feed(options)
             undo.callback(feed.close)
             source = feed.latest
+            wirings = partial(read_wirings, feed)
         if options.json:
             return stream_json(source)
         recording = None
@@ -88,11 +94,16 @@ def run(options: WatchOptions) -> int:
         actions = ClusterActions(
             lambda arguments: ChildCommand(build_action_command(arguments, path, options.run_dir), PROGRAM)
         )
-        run_dashboard(source, actions, recording)
+        run_dashboard(source, actions, recording, wirings)
     if actions.is_busy and isinstance(actions.command, ChildCommand):
         show_message("waiting for the last command:")
         actions.command.wait(show_message, lambda question, secret: ask_at_terminal(question, secret=secret))
     return 0
+
+
+def read_wirings(feed: SnapshotFeed) -> dict[str, Wiring]:
+    """A witness or an observer need not be a Pi, so it has LEDs only if the inventory says so."""
+    return {node.name: wiring_of(node) for node in feed.inventory.nodes if node.role is Role.MEMBER or node.setting(Wiring)}
 
 
 def choose_inventory(named_path: Path | None, run_dir: Path) -> Path | None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import replace
 from typing import Protocol, TextIO
 
@@ -26,10 +26,13 @@ from picluster.dashboard.export import render_plain_text
 from picluster.dashboard.navigation import Navigation
 from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, draw_screen, list_selectable
+from picluster.lights.boards import Wiring
 from picluster.lights.lamp_glyphs import apply_blinking
 
 Source = Callable[[], ClusterSnapshot]
 """Returns the latest snapshot without waiting. Another thread may produce it, since snapshots are immutable."""
+Wirings = Callable[[], Mapping[str, Wiring]]
+"""Returns the LEDs that the inventory now gives each node."""
 
 REDRAW_S = 0.125
 """Eight frames a second: enough for every blink pattern."""
@@ -90,7 +93,7 @@ class ReadOnlyOperator:
         """Ignore the key, since the dashboard is read-only."""
 
 
-def watch(source: Source, operator: Operator, tape: Recording | None = None) -> None:
+def watch(source: Source, operator: Operator, tape: Recording | None = None, wirings: Wirings = dict) -> None:
     """Draw the live dashboard and handle keys until `q`, or until the terminal or the parent process ends. `source` gives
     the snapshots, `operator` handles the keys for actions, and `tape` records all that is drawn.
 
@@ -111,12 +114,12 @@ def watch(source: Source, operator: Operator, tape: Recording | None = None) -> 
                 if tape is not None:
                     tape.resize(columns, rows)
             snapshot = source()
-            if began_ns - sampled_ns > SAMPLE_INTERVAL_NS:
-                sampled_ns = began_ns
-                view = replace(view, past=view.past.with_snapshot(snapshot, began_ns))
             operator.turn()
             view = replace(view, keys=operator.keys, prompt=operator.prompt, report=operator.report)
             current_state = (columns, rows, view.browsing, view.prompt, view.report, select_significant_state(snapshot))
+            if current_state != drawn_state or began_ns - sampled_ns > SAMPLE_INTERVAL_NS:
+                sampled_ns = began_ns
+                view = replace(view, past=view.past.with_snapshot(snapshot, began_ns), wirings=wirings())
             if current_state != drawn_state or began_ns - drawn_ns > REUSE_DRAWING_NS:
                 screen_lines = draw_screen(snapshot, columns, rows, view)
                 drawn_state = current_state
@@ -174,9 +177,9 @@ def print_on_change(source: Source, output: TextIO) -> None:
         time.sleep(POLL_S)
 
 
-def run(source: Source, operator: Operator | None = None, tape: Recording | None = None) -> None:
+def run(source: Source, operator: Operator | None = None, tape: Recording | None = None, wirings: Wirings = dict) -> None:
     """Show the interactive dashboard on a terminal; without one, print plain text at every change."""
     if Terminal.usable():
-        watch(source, operator or ReadOnlyOperator(), tape)
+        watch(source, operator or ReadOnlyOperator(), tape, wirings)
     else:
         print_on_change(source, sys.stdout)

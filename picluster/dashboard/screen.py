@@ -7,8 +7,8 @@ the events, gets the rest. From `TWO_COLUMNS` cells on, quorum and links are bes
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import field, replace
 
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
@@ -31,12 +31,15 @@ from picluster.dashboard.panels import (
     nodes,
     quorum,
     services,
+    timeline,
     trends,
     trouble,
 )
 from picluster.dashboard.panels.footer import Key, draw_help_page, draw_key_line, draw_prompt
 from picluster.dashboard.panels.node_detail import draw_node_page
 from picluster.dashboard.panels.service_detail import draw_service_page
+from picluster.lights.board_glyphs import draw_led_row
+from picluster.lights.boards import Wiring
 from picluster.provision.nodes import command_output
 
 TWO_COLUMNS = 140
@@ -46,22 +49,25 @@ AIRY_LINES = 24
 """The height above which a blank line follows the headline."""
 BANNER_MIN_HEIGHT = 36
 """The height from which a wide screen has room for large letters."""
+MOST_ANSWER_LINES = 6
 LINES_FOR_OTHERS = 8
 """The number of lines that the problems leave to services and nodes."""
 QUORUM_IF_ROOM = Panel(quorum.LINE.draw, lambda snapshot, _frame: (0,) if snapshot.is_waiting else (0, 0, 0, 1))
 ROOM_FOR_EVENTS = Panel(events.PANEL.draw, lambda _snapshot, _frame: (2, 2, 3, 5, 5, 8, 8, 200))
 """The panel of events, with heights that do not depend on their number, so that the cards keep their size."""
-ONE_COLUMN = (services.PANEL, cards.PANEL, QUORUM_IF_ROOM, demo_client.PANEL, cluster_notices.PANEL, ROOM_FOR_EVENTS)
+ANSWERS = (timeline.PANEL, demo_client.PANEL)
+"""What clients get. These panels stand directly below the problems, or beside the banner."""
+ONE_COLUMN = (*ANSWERS, services.PANEL, cards.PANEL, QUORUM_IF_ROOM, cluster_notices.PANEL, ROOM_FOR_EVENTS)
 PRINTED_PANELS = (
     services.PANEL,
     nodes.PANEL,
     addresses.SERVICE_ADDRESSES,
     combine_panels(quorum.LINE, links.LINE),
-    *ONE_COLUMN[-3:-1],
+    demo_client.PANEL,
+    cluster_notices.PANEL,
     events.PANEL,
 )
 """Printed output has a line for each node, which can be searched."""
-BESIDE_EVENTS = (demo_client.PANEL, quorum.PANEL, links.PANEL)
 
 
 @frozen_dataclass
@@ -78,12 +84,19 @@ class View:
     past: RecentHistory = RecentHistory()
     interactive: bool = True
     """Whether to draw the line of keys."""
+    wirings: Mapping[str, Wiring] = field(default_factory=dict, hash=False)
+    """The LEDs of the nodes, as far as they are known."""
 
 
 def draw_screen(snapshot: ClusterSnapshot, width: int, height: int, view: View) -> list[Line]:
     """Return the whole dashboard as exactly `height` lines of exactly `width` cells."""
     navigation = view.browsing
-    frame = Frame(width, view.glyphs, view.past, navigation.chosen, navigation.filter)
+    leds = {
+        node.name: draw_led_row(node, view.wirings[node.name], snapshot.nodes, view.glyphs)
+        for node in snapshot.nodes
+        if node.name in view.wirings
+    }
+    frame = Frame(width, view.glyphs, view.past, navigation.chosen, navigation.filter, leds)
     footer_lines = _draw_footer(view, frame)[3 - height :] if view.interactive and height > 3 else []
     footer_lines = [
         *command_output.render_command_output(view.report, frame, max(0, height - 3 - max(1, len(footer_lines)))),
@@ -145,10 +158,14 @@ def _draw_overview(snapshot: ClusterSnapshot, frame: Frame, height: int, *, inte
         snapshot, problems_frame, max(min_height, min(full_height, height - LINES_FOR_OTHERS * interactive))
     )
     if banner_width:
+        answers_height = min(MOST_ANSWER_LINES, max(0, height - LINES_FOR_OTHERS - len(top)))
+        top += _stack_panels(snapshot, problems_frame, answers_height, ANSWERS, allow_gaps=False)
         banner_frame = replace(frame, width=banner_width)
         top = _join_side_by_side(banner.PANEL.draw(snapshot, banner_frame, banner.ROWS), banner_frame, top, problems_frame)
-    panels = (services.PANEL, cards.PANEL, cluster_notices.PANEL, BOTTOM) if is_wide else ONE_COLUMN
-    return top + _stack_panels(snapshot, frame, max(0, height - len(top)), panels if interactive else PRINTED_PANELS)
+    panels: Sequence[Panel] = ONE_COLUMN if interactive else PRINTED_PANELS
+    if is_wide:
+        panels = TWO_COLUMN_PANELS if banner_width else (*ANSWERS, *TWO_COLUMN_PANELS)
+    return top + _stack_panels(snapshot, frame, max(0, height - len(top)), panels)
 
 
 def _draw_nodes_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -200,18 +217,22 @@ def _join_side_by_side(left_lines: list[Line], left_frame: Frame, right_lines: l
 
 
 def _draw_bottom(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the bottom of a wide screen: the events on the left; the demo's client, the quorum and the links on the right.
+    """Return the bottom of a wide screen: notices and events on the left, the quorum and the links on the right.
 
     `height` is the number of available lines.
     """
     left_width = int(frame.width * LEFT_SHARE)
     left_frame = replace(frame, width=left_width)
     right_frame = replace(frame, width=frame.width - left_width)
-    right_lines = _stack_panels(snapshot, right_frame, height, BESIDE_EVENTS, allow_gaps=False)
-    return _join_side_by_side(events.PANEL.draw(snapshot, left_frame, height), left_frame, right_lines, right_frame)
+    left_lines = _stack_panels(snapshot, left_frame, height, (cluster_notices.PANEL, ROOM_FOR_EVENTS), allow_gaps=False)
+    links_height = links.PANEL.heights(snapshot, right_frame)[-1]
+    voters = quorum.LINE if links_height < height < links_height + quorum.LINES else quorum.PANEL
+    right_lines = _stack_panels(snapshot, right_frame, height, (voters, links.PANEL), allow_gaps=False)
+    return _join_side_by_side(left_lines, left_frame, right_lines, right_frame)
 
 
-BOTTOM = Panel(_draw_bottom, lambda _snapshot, _frame: (2, 4, 6, 8, 12, 12, 12, 200))
+BOTTOM = Panel(_draw_bottom, lambda _snapshot, _frame: (3, 5, 6, 8, 12, 12, 12, 200))
+TWO_COLUMN_PANELS = (services.PANEL, cards.PANEL, BOTTOM)
 
 
 def _stack_panels(

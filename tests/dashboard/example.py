@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -135,7 +135,7 @@ HISTORY = (
     event("12:02:58.4", "pi1 is back after 91 s: its agent has restarted"),
 )
 VOTERS = ("pi1", "pi2", "pi3", "pi4", "nas")
-CLIENT = ClientView("pi3", 134_212, 141, 1_000, 0.0, "pi1 → pi3 in 143 ms, 141 of 1,000 requests lost")
+CLIENT = ClientView("pi3", 134_212, 141, 1_000, 0.0, "pi1 → pi3: no answer for 143 ms, 141 requests lost")
 
 HEALTHY = ClusterSnapshot(
     cluster="home",
@@ -310,7 +310,7 @@ HOUSE = ClusterSnapshot(
 
 def after_cut(snapshot: ClusterSnapshot) -> ClusterSnapshot:
     """`HOUSE`, some seconds after pi2 has lost its power."""
-    move = MoveView("pi2", "pi1", Cause.SILENCE.value, 4_020.0, 14)
+    move = MoveView("pi2", "pi1", Cause.SILENCE.value, 4_020.0, 14, 5_300.0)
     addresses = (
         replace(one, holder="pi1", held_for_s=14, last_move=move, successors=("pi3",))
         if one.holder == "pi2"
@@ -412,8 +412,13 @@ def past_of(snapshot: ClusterSnapshot, minutes: float = 5) -> RecentHistory:
     past, last = RecentHistory(), round(minutes * 60)
     for second in range(0, last, 5):
         nodes = tuple(_at(node, index, second) for index, node in enumerate(snapshot.nodes))
+        nodes = tuple(
+            replace(one, state=NodeState.READY) if 1 < (one.heard_s or 0) < last - second else one for one in nodes
+        )
         addresses = tuple(_before(floating, last - second) for floating in snapshot.addresses)
-        past = past.with_snapshot(replace(snapshot, nodes=nodes, addresses=addresses), second * 1_000_000_000)
+        services = tuple(_following(service, snapshot.addresses, addresses) for service in snapshot.services)
+        earlier = replace(snapshot, nodes=nodes, addresses=addresses, services=services)
+        past = past.with_snapshot(earlier, second * 1_000_000_000)
     return past.with_snapshot(snapshot, last * 1_000_000_000)
 
 
@@ -423,7 +428,15 @@ def _before(floating: FloatingView, seconds: float) -> FloatingView:
     if move is None or move.ago_s >= seconds:
         return floating if move is None else replace(floating, last_move=replace(move, ago_s=move.ago_s - seconds))
     first = MoveView("", move.previous, Cause.FIRST.value, 0.0, 7_000 + move.ago_s - seconds)
-    return replace(floating, holder=move.previous, last_move=first if move.previous else None)
+    return replace(floating, holder=move.previous, held_for_s=first.ago_s, last_move=first if move.previous else None)
+
+
+def _following(service: ServiceView, now: Sequence[FloatingView], before: Sequence[FloatingView]) -> ServiceView:
+    """The service on the node that held its address at an earlier time."""
+    for present, earlier in zip(now, before, strict=True):
+        if present.name == service.address and earlier.holder and earlier.holder != present.holder:
+            return replace(service, nodes=(ServiceNodeView(earlier.holder, ServiceState.RUNNING, 7_000),))
+    return service
 
 
 def _at(node: NodeView, index: int, second: int) -> NodeView:

@@ -8,7 +8,7 @@ import pytest
 
 from picluster.core.console.canvas import Frame, Line
 from picluster.core.console.glyphs import ASCII
-from picluster.core.console.palette import BAD
+from picluster.core.console.palette import BAD, WARNING
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeState
 from picluster.dashboard.navigation import Navigation, Page
@@ -55,16 +55,18 @@ def test_bad_news_is_in_large_red_letters(change, word: str) -> None:
     assert [line[1].text for line in drawn[2:7] if line[1].style == BAD] == draw_large_letters(word, "#", 2)
 
 
-def red(snapshot: ClusterSnapshot, event: EventView) -> bool:
+def red(snapshot: ClusterSnapshot, event: EventView, style=BAD) -> bool:
     drawn = events.PANEL.draw(replace(snapshot, events=(event,)), Frame(100), 5)
-    return any(piece.style == BAD and "fell" in piece.text for line in drawn for piece in line)
+    return any(piece.style == style and "fell" in piece.text for line in drawn for piece in line)
 
 
 def test_what_is_over_is_quiet() -> None:
     """By the clocks of both: it is 12:03:41."""
     old, new = (EventView(clock, Severity.BAD, "pi1 fell silent") for clock in ("11:20:00.0", "12:03:30.0"))
     assert not red(HEALTHY, old), "pi1 is back"
-    assert red(HEALTHY, new), "somebody may just have turned round"
+    assert not red(HEALTHY, new), "nothing is down"
+    assert red(HEALTHY, new, WARNING), "somebody may just have turned round"
+    assert not red(HEALTHY, old, WARNING)
     assert red(SILENT, old), "pi1 is silent still"
     assert not red(SILENT, replace(old, text="pi2 fell silent")), "pi2 is well, whatever ails pi1"
     assert SILENT.nodes[0].state is NodeState.SILENT

@@ -50,7 +50,14 @@ def test_only_what_differs_is_sent() -> None:
     screen.take(first)
     assert screen.rows == text(before)
     assert painter.paint(draw_screen(HEALTHY, 80, 24, VIEW)) == ""
-    moved = draw_screen(replace(HEALTHY, addresses=SILENT.addresses, events=SILENT.events), 80, 24, VIEW)
+    moved = draw_screen(
+        replace(
+            HEALTHY, addresses=(replace(HEALTHY.addresses[0], held_for_s=61), HEALTHY.addresses[1]), events=SILENT.events
+        ),
+        80,
+        24,
+        VIEW,
+    )
     second = painter.paint(moved)
     assert 0 < len(second) < len(first) / 4
     screen.take(second)
@@ -86,7 +93,7 @@ def test_it_draws_listens_resizes_and_quits() -> None:
     with job(LIVE) as running:
         running.shows("Any one Pi can fail")
         running.type(b"3")
-        running.shows("No Pi may hold an address")
+        running.shows("No quorum: 2 of 5 voters alive")
         running.type(b"?")
         running.shows("cannot reach a majority, so holds no address")
         running.type(b"\x1b")

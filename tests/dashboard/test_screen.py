@@ -23,6 +23,7 @@ from picluster.core.texts.survival import judge_survival
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, draw_screen, list_selectable, render
+from picluster.lights.boards import BOARDS, Wiring
 from picluster.lights.lamp_glyphs import apply_blinking
 from picluster.lights.state_colours import LIGHTS
 from picluster.provision.nodes import command_output
@@ -46,6 +47,7 @@ HOSTILE = replace(
     events=(*SILENT.events, EventView("12:03:41.2", SILENT.events[0].severity, "x" * 2_000 + " 派 \x1b]0;title\x07")),
     notices=("n" * 500, "two"),
 )
+WIRINGS = {"pi1": Wiring(), "pi2": Wiring("status-board", BOARDS["status-board"].lamps, panel=True), "pi3": Wiring("none")}
 EVERYTHING = {**SCENES, "empty": EMPTY, "hostile": HOSTILE}
 
 
@@ -117,7 +119,7 @@ def test_every_line_has_exactly_the_width_and_the_screen_exactly_the_height(name
                 browsing = Navigation(page, chosen=names[-(width % 2)], filter="pi" if height % 3 == 0 else "")
                 report = ("a", "b" * 300) if height % 5 == 0 else ()
                 alphabet = ASCII if glyphs is ASCII else UNICODE
-                view = View(alphabet, keys=DEMO_KEYS, browsing=browsing, past=past, report=report)
+                view = View(alphabet, keys=DEMO_KEYS, browsing=browsing, past=past, report=report, wirings=WIRINGS)
                 drawn = text(draw_screen(EVERYTHING[name], width, height, view))
                 assert len(drawn) == height
                 assert {cell_len(line) for line in drawn} == {width}, (width, height)
@@ -177,7 +179,7 @@ def test_an_address_that_nobody_holds_is_said_first() -> None:
     for width, height in SIZES:
         first, bar = [line for line in text(draw_screen(NO_QUORUM, width, height, VIEW)) if line.strip()][:2]
         assert "down" in first
-        assert "DOWN  No quorum: 2 of 5 voters alive" in bar
+        assert "DOWN  pi1, pi3 and pi4 are down. No quorum: 2 of 5 voters" in bar
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 35), (200, 50)])

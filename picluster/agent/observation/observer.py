@@ -193,6 +193,11 @@ class SnapshotFeed:
             raise self._failure
         return self._latest
 
+    @property
+    def inventory(self) -> Inventory:
+        """The inventory that the observer uses now."""
+        return self._observer.messenger.inventory
+
     def close(self) -> None:
         """Stop the thread, wait for it, and close the observer."""
         self._stop.set()

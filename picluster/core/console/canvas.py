@@ -6,7 +6,8 @@ panels know their widths and create rich's segments directly, in a millisecond o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import field
 from typing import Literal
 
 from rich.cells import cell_len, set_cell_size
@@ -45,6 +46,8 @@ class Frame:
     """The selected node or row, to which the keys apply; empty if there is none."""
     filter: str = ""
     """Words that a node must have to be shown."""
+    leds: Mapping[str, Sequence[Piece]] = field(default_factory=dict, hash=False)
+    """The LEDs of each node's board, a cell each. A node is missing if its LEDs are not known."""
 
     @property
     def inner_width(self) -> int:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
+from picluster.core.console.timelines import Timeline, extend_timeline
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView
@@ -89,6 +90,10 @@ class _Move:
     view: MoveView
     at_ns: int
 
+    @classmethod
+    def reported_at(cls, view: MoveView, now_ns: int) -> _Move:
+        return cls(view, now_ns - round(view.ago_s * NS_PER_S))
+
     def is_same(self, other: _Move) -> bool:
         """Tell whether both records are of one move of an address, taken from snapshots of different age."""
         is_alike = replace(self.view, ago_s=other.view.ago_s, start_ms=other.view.start_ms) == other.view
@@ -103,6 +108,8 @@ class RecentHistory:
     slices: tuple[_Slice, ...] = ()
     moves: Mapping[str, tuple[_Move, ...]] = field(default_factory=dict)
     """The moves of each address, the oldest first."""
+    timelines: Mapping[str, Timeline] = field(default_factory=dict)
+    """Which nodes answered at each address."""
 
     def with_snapshot(self, snapshot: ClusterSnapshot, now_ns: int) -> RecentHistory:
         """Return a new history with this snapshot added at `now_ns` of a monotonic clock."""
@@ -118,15 +125,31 @@ class RecentHistory:
             older_slices = older_slices[:-1]
         slices = tuple(period for period in older_slices if period.number > slice_number - SLICES_KEPT)
         moves = {floating.name: self._merge_last_move(floating, now_ns) for floating in snapshot.addresses}
-        return replace(self, at_ns=now_ns, slices=(*slices, _Slice(slice_number, readings_by_node)), moves=moves)
+        timelines = {
+            floating.name: extend_timeline(
+                self.timelines.get(floating.name, ()),
+                snapshot,
+                floating,
+                now_ns,
+                has_moved=self._has_moved(floating, now_ns),
+            )
+            for floating in snapshot.addresses
+        }
+        return RecentHistory(now_ns, (*slices, _Slice(slice_number, readings_by_node)), moves, timelines)
+
+    def _has_moved(self, floating: FloatingView, now_ns: int) -> bool:
+        """Tell whether the address's last move is not stored yet."""
+        stored_moves = self.moves.get(floating.name, ())
+        move = floating.last_move
+        return move is not None and not (stored_moves and stored_moves[-1].is_same(_Move.reported_at(move, now_ns)))
 
     def _merge_last_move(self, floating: FloatingView, now_ns: int) -> tuple[_Move, ...]:
         """Return the stored moves of the address, with its last move added or updated."""
         stored_moves = self.moves.get(floating.name, ())
         if floating.last_move is None:
             return stored_moves
-        move = _Move(floating.last_move, now_ns - round(floating.last_move.ago_s * NS_PER_S))
-        if stored_moves and stored_moves[-1].is_same(move):
+        move = _Move.reported_at(floating.last_move, now_ns)
+        if not self._has_moved(floating, now_ns):
             # The latest report counts: over days, clocks drift apart by more than the time between two moves.
             return (*stored_moves[:-1], move)
         return (*stored_moves, move)[-MOVES_KEPT:]

@@ -17,6 +17,7 @@ _CAUSES = {
     Cause.EXPIRED.value: "the lease held by {previous} expired",
 }
 
+HANDOVER_CAUSES = (Cause.MOVED.value, Cause.STANDBY.value, Cause.FAILBACK.value, Cause.STOPPED.value)
 LONG_OUTAGE_MS = 10_000
 """Longer outages are shown in seconds."""
 
@@ -40,6 +41,25 @@ def describe_cause(move: MoveView) -> str:
         if template is None
         else template.format(previous=move.previous or "the previous holder", holder=move.holder)
     )
+
+
+def measure_gap_ms(floating: FloatingView) -> float | None:
+    """Return how long the address's last move took, from the previous holder's last sign until the new one answered.
+
+    Return None if that time is not the whole gap. The new holder cannot time how long services took to stop, nor how long
+    a holder was cut off before it gave up. And a silence of much less than a lease counts from a rival's failed claim.
+    """
+    move = floating.last_move
+    if move is None or move.start_ms is None or not move.outage_ms:
+        return None
+    is_handover = move.cause in HANDOVER_CAUSES and not move.start_ms
+    is_takeover = move.cause == Cause.SILENCE.value and move.outage_ms > floating.lease_ms / 2
+    return move.outage_ms + move.start_ms if is_handover or is_takeover else None
+
+
+def format_gap(gap_ms: float) -> str:
+    """Format a gap for a headline: `4.2 ms`, `0.14 s`, `4.9 s`, `31 s`."""
+    return f"{gap_ms / 1e3:.2f} s" if 10 <= gap_ms < 1_000 else format_milliseconds(gap_ms)
 
 
 def describe_move_time(move: MoveView) -> str:

@@ -24,6 +24,8 @@ class Outlook:
     severity: Severity
     word: str
     text: str
+    risk: Outlook | None = None
+    """While something is down: what the death of another node would stop."""
 
 
 @lru_cache(maxsize=4)
@@ -32,7 +34,8 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
 
     The word is UNKNOWN for an outdated snapshot or a fault of the observer, and WAIT before the first heartbeats or while a
     workload changes. It is DOWN without a quorum or with a workload down. It is AT RISK if a death would stop something, or
-    a condition has that effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried.
+    a condition has that effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried. Only what
+    is down now is `Severity.BAD`, and never what could happen.
     """
     if snapshot.outdated:
         return Outlook(Severity.BAD, "UNKNOWN", "The agent is not responding. This is the last known state.")
@@ -51,11 +54,11 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     risk = _find_risk(snapshot, [workload for workload in enabled_workloads if workload.is_running])
     if down_names:
         text = f"{join_with_and(down_names)} {'is' if len(down_names) == 1 else 'are'} down."
-        return Outlook(Severity.BAD, "DOWN", f"{text} {risk.text}" if risk else text)
+        return Outlook(Severity.BAD, "DOWN", text, risk)
     if risk:
         return risk
     if faults := list_conditions_with(snapshot, Effect.AT_RISK):
-        return Outlook(faults[0].severity, "AT RISK", f"{faults[0].text}.")
+        return Outlook(Severity.WARNING, "AT RISK", f"{faults[0].text}.")
     if changing := [f"{workload.name} is {workload.state}" for workload in enabled_workloads if not workload.is_running]:
         return Outlook(Severity.WARNING, "WAIT", f"{join_with_and(changing)}.")
     if not enabled_workloads:
@@ -101,9 +104,9 @@ def _predict_failure_effect(snapshot: ClusterSnapshot, node: str) -> tuple[str, 
     lost_names = list_workloads_lost_with(snapshot, node)
     if lost_names:
         is_all = len(lost_names) == len(running_workloads) > 1
-        return ("everything stops", Severity.BAD) if is_all else (_describe_stopping(lost_names), Severity.WARNING)
+        return "everything stops" if is_all else _describe_stopping(lost_names), Severity.WARNING
     if node in snapshot.quorum.alive and not snapshot.quorum.spare_votes:
-        return "no quorum", Severity.BAD
+        return "no quorum", Severity.WARNING
     successors = list(
         dict.fromkeys(
             workload.successor for workload in running_workloads if workload.floating and workload.floating.holder == node
@@ -135,7 +138,7 @@ def _find_risk(snapshot: ClusterSnapshot, running: Sequence[Workload]) -> Outloo
             "another Pi" if set(live_nodes) <= set(quorum.alive) and live_nodes[1:] else " or ".join(quorum.alive)
         )
         affected = "everything" if all(workload.floating for workload in running) else "everything with an address"
-        return Outlook(Severity.BAD, "AT RISK", f"No failover left: if {critical_nodes} dies, {affected} stops.")
+        return Outlook(Severity.WARNING, "AT RISK", f"No failover left: if {critical_nodes} dies, {affected} stops.")
     nodes_by_effect: dict[str, list[str]] = {}
     for node in snapshot.nodes:
         if node.state not in NOT_SENDING_STATES and (stopping := list_workloads_lost_with(snapshot, node.name)):

@@ -23,7 +23,7 @@ from picluster.dashboard.panels import nodes
 from picluster.dashboard.panels.columns import VERDICT_STYLES, choose_card_writes_style, describe_role
 from picluster.dashboard.panels.node_rows import NodeRow
 from picluster.dashboard.panels.sparkline import draw_chart
-from picluster.lights.lamp_glyphs import draw_state_lamp, word_style
+from picluster.lights.lamp_glyphs import word_style
 
 Row = list[Piece]
 MIN_CARD_WIDTH = 25
@@ -138,17 +138,21 @@ def _fit_row(row: Row, frame: Frame, width: int) -> Row:
 
 
 def _draw_border(entry: NodeRow, body: Sequence[Row], frame: Frame, width: int) -> list[Row]:
-    """Return a card's rows within a border, whose top edge has the node's lamp, name and state. Each is cut or padded to fit
+    """Return a card's rows within a border, whose top edge has the node's LEDs, name and state. Each is cut or padded to fit
     `width`."""
     node = entry.node
     rule = frame.glyphs.rule
     top_left, top_right, bottom_left, bottom_right, side = frame.glyphs.box
     border: Style = BORDERS.get(node.state, QUIET)
-    glyph, light = draw_state_lamp(node.state, entry.light, frame)
+    leds = entry.draw_leds(frame)
+    leds_width = len(leds) - 1
     state = node.state.value
-    name = frame.fit(node.name, width - len(state) - 11).rstrip()
-    top = [(f"{top_left} ", border), (glyph, light), (" ", PLAIN), (name, CHOSEN if node.name == frame.chosen else STRONG)]
-    top += [(f" {rule * (width - measure_text_width(name) - len(state) - 8)} ", border), (state, word_style(node.state))]
+    name = frame.fit(node.name, width - len(state) - leds_width - 9).rstrip()
+    top = [(f"{top_left} ", border), *leds, (name, CHOSEN if node.name == frame.chosen else STRONG)]
+    top += [
+        (f" {rule * (width - measure_text_width(name) - len(state) - leds_width - 7)} ", border),
+        (state, word_style(node.state)),
+    ]
     rows = [[(f"{side} ", border), *_fit_row(row, frame, width - 4), (f" {side}", border)] for row in body]
     return [[*top, (f" {top_right}", border)], *rows, [(bottom_left + rule * (width - 2) + bottom_right, border)]]
 

@@ -12,9 +12,9 @@ from rich.cells import cell_len
 from picluster.core.console.canvas import Frame, Line, Piece
 from picluster.core.console.palette import QUIET
 from picluster.core.model.snapshot import NodeState
-from picluster.dashboard.panels.node_rows import NodeRow
+from picluster.dashboard.panels.node_rows import NodeRow, measure_leds_width
 from picluster.dashboard.summary_sentence import describe_state_counts
-from picluster.lights.lamp_glyphs import draw_state_lamp, word_style
+from picluster.lights.lamp_glyphs import word_style
 
 GAP = 2
 STATE_CELLS = max(len(state.value) for state in NodeState)
@@ -56,17 +56,19 @@ def _measure_name_width(entries: Sequence[NodeRow]) -> int:
 
 def _count_nodes_per_line(entries: Sequence[NodeRow], frame: Frame) -> int:
     """Return how many nodes fit side by side on a line; at least one."""
-    return max(1, (frame.inner_width + GAP) // (2 + _measure_name_width(entries) + 1 + STATE_CELLS + GAP))
+    return max(
+        1,
+        (frame.inner_width + GAP) // (measure_leds_width(frame) + 1 + _measure_name_width(entries) + 1 + STATE_CELLS + GAP),
+    )
 
 
 def _draw_line(entries: Sequence[NodeRow], name_width: int, frame: Frame) -> Line:
     pieces: list[Piece] = []
     for entry in entries:
         node = entry.node
-        glyph, light = draw_state_lamp(node.state, entry.light, frame)
         state_text = frame.fit(node.state.value, STATE_CELLS + GAP)
         pieces += [
-            (f"{glyph} ", light),
+            *entry.draw_leds(frame, measure_leds_width(frame)),
             *frame.draw_node_name(node.name, name_width),
             (f" {state_text}", word_style(node.state)),
         ]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
-from picluster.core.console.palette import ALARM, BAD, NAME, PLAIN, QUIET, STRONG
+from picluster.core.console.palette import ALARM, NAME, PLAIN, QUIET, STRONG
 from picluster.core.model.snapshot import ClientView, ClusterSnapshot
 from picluster.core.texts.amounts import format_milliseconds
 
@@ -50,7 +50,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
         return []
     lines = [frame.draw_row((TITLE, STRONG), *_format_status(client, frame, frame.inner_width - len(TITLE)))]
     if client.recent:
-        style = STRONG if client.answered_by else BAD
+        style = STRONG
         texts = frame.wrap(client.recent, max(8, frame.inner_width - len(TITLE)))
         lines += [frame.draw_row((" " * len(TITLE) + text, style)) for text in texts]
     return lines[:height]
@@ -60,7 +60,7 @@ def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
     """Return the panel's useful heights in lines, or only 0 if there is no demo client."""
     if snapshot.client is None:
         return (0,)
-    return 1, len(_draw(snapshot, frame, MOST_LINES))
+    return 0, 1, len(_draw(snapshot, frame, MOST_LINES))
 
 
 PANEL = Panel(_draw, _list_heights)

@@ -6,9 +6,10 @@ import re
 from collections.abc import Sequence
 
 from rich.cells import cell_len
+from rich.style import Style
 
 from picluster.core.console.canvas import Frame, Line, Panel
-from picluster.core.console.palette import PLAIN, QUIET, SEVERITIES
+from picluster.core.console.palette import PLAIN, QUIET, SEVERITIES, WARNING
 from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, Health, NodeState
@@ -20,12 +21,10 @@ LINES_AT_MOST = 3
 
 
 def _is_resolved(event: EventView, snapshot: ClusterSnapshot) -> bool:
-    """Return whether the event is older than `FRESH_S`, and the nodes and addresses that it names are healthy again.
+    """Return whether the nodes and addresses that the event names are healthy again.
 
     If it names none, the whole cluster has to be healthy.
     """
-    if _compute_age_s(event.clock, snapshot.clock) < FRESH_S:
-        return False
     unhealthy_names = [node.name for node in snapshot.nodes if node.state in UNHEALTHY_STATES]
     unhealthy_names += [floating.name for floating in snapshot.addresses if floating.holder is None]
     names = [*(node.name for node in snapshot.nodes), *(floating.name for floating in snapshot.addresses)]
@@ -61,8 +60,15 @@ def _mentions(text: str, name: str) -> bool:
     return re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", text) is not None
 
 
-def _draw_event(event: EventView, frame: Frame, most_lines: int = LINES_AT_MOST, *, is_resolved: bool = False) -> list[Line]:
-    """Return up to `most_lines` lines with an event's time, severity mark and text. A resolved problem is dimmed."""
+def _choose_style(event: EventView, snapshot: ClusterSnapshot) -> Style:
+    """A problem that is over is not red. It stays amber for `FRESH_S`, since the user may just have turned round."""
+    if event.severity is Severity.INFO or not _is_resolved(event, snapshot):
+        return SEVERITIES[event.severity]
+    return WARNING if _compute_age_s(event.clock, snapshot.clock) < FRESH_S else QUIET
+
+
+def _draw_event(event: EventView, frame: Frame, most_lines: int = LINES_AT_MOST, style: Style = PLAIN) -> list[Line]:
+    """Return up to `most_lines` lines with an event's time, severity mark and text."""
     glyphs = frame.glyphs
     mark = {Severity.INFO: glyphs.dot, Severity.WARNING: glyphs.attention, Severity.BAD: glyphs.bad}[event.severity]
     indent = cell_len(event.clock) + 4
@@ -70,7 +76,6 @@ def _draw_event(event: EventView, frame: Frame, most_lines: int = LINES_AT_MOST,
     if len(texts) > most_lines:
         rest = " ".join(texts[most_lines - 1 :])
         texts = [*texts[: most_lines - 1], frame.fit(rest, max(8, frame.inner_width - indent))]
-    style = QUIET if is_resolved and event.severity is not Severity.INFO else SEVERITIES[event.severity]
     first_line = frame.draw_row(
         (f"{event.clock}  ", QUIET), (f"{mark} ", style if style is not PLAIN else QUIET), (texts[0], style)
     )
@@ -83,7 +88,7 @@ def _draw_latest_events(events: Sequence[EventView], snapshot: ClusterSnapshot, 
     lines: list[Line] = []
     most_lines = max(1, min(LINES_AT_MOST, height - 1))
     for event in reversed(events):
-        event_lines = _draw_event(event, frame, most_lines, is_resolved=_is_resolved(event, snapshot))
+        event_lines = _draw_event(event, frame, most_lines, _choose_style(event, snapshot))
         if len(event_lines) + len(lines) + 1 > height:
             break
         lines = [*event_lines, *lines]

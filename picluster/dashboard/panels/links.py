@@ -67,9 +67,9 @@ def _build_column_headings(nodes: Sequence[NodeView]) -> list[str]:
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the matrix of links, with a line for each receiving node; or a summary if there is room for only one line."""
+    """Return the matrix of links, with a line for each receiving node; or a summary if there is no room for all of it."""
     nodes = snapshot.nodes
-    if height < 2:
+    if height <= len(nodes):
         return _draw_summary_line(snapshot, frame, height)
     link_states = judge_paths(snapshot)
     headings = _build_column_headings(nodes)

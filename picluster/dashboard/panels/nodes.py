@@ -22,8 +22,8 @@ from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.dashboard.panels.columns import COLUMNS, GRAPH_WIDTHS, VERDICT_STYLES, Column, GraphColumn, describe_role
 from picluster.dashboard.panels.compact_nodes import STATE_CELLS, count_compact_rows, draw_compact_nodes
-from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows
-from picluster.lights.lamp_glyphs import draw_state_lamp, word_style
+from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows, measure_leds_width
+from picluster.lights.lamp_glyphs import word_style
 
 GAP = 2
 REMARK_CELLS = 20
@@ -67,7 +67,7 @@ def _lay_out_table(entries: Sequence[NodeRow], frame: Frame, remark_cells: int =
     """Choose by rank the columns that fit, and their widths. If a node has a remark, `remark_cells` stay free for it."""
     longest = max((cell_len(entry.node.name) for entry in entries), default=0)
     name_width = min(max(longest, 4), NAME_CELLS_AT_MOST, max(4, frame.inner_width // 5))
-    all_columns = frame.inner_width - (2 + name_width + GAP + STATE_CELLS)
+    all_columns = frame.inner_width - (measure_leds_width(frame) + 1 + name_width + GAP + STATE_CELLS)
     reserve = remark_cells if any(_choose_remark(entry)[0] and not _is_away(entry) for entry in entries) else 0
     free_width = all_columns
     widths: dict[Column, int] = {}
@@ -97,7 +97,7 @@ def _format_title(frame: Frame) -> str:
 def _draw_header(table: _Table, frame: Frame) -> Line:
     """Return the table's first line, with the panel's title and the titles of the columns."""
     title = _format_title(frame)
-    labels = " " * max(1, 2 + table.name + GAP + STATE_CELLS - len(title))
+    labels = " " * max(1, measure_leds_width(frame) + 1 + table.name + GAP + STATE_CELLS - len(title))
     for column, width in table.columns:
         labels += " " * column.gap + frame.fit(column.title, width, column.align)
     return frame.draw_heading(title, labels)
@@ -107,9 +107,8 @@ def _draw_row(entry: NodeRow, table: _Table, frame: Frame, *, is_remark_below: b
     """Return a node's line in the table: its lamp, name, state and columns, and its remark if that has room and is not on
     the next line. A node that is away has its remark in place of the columns."""
     node = entry.node
-    glyph, light = draw_state_lamp(node.state, entry.light, frame)
     pieces: list[Piece] = [
-        (f"{glyph} ", light),
+        *entry.draw_leds(frame, measure_leds_width(frame)),
         *frame.draw_node_name(node.name, table.name),
         (" " * GAP + frame.fit(node.state.value, STATE_CELLS), word_style(node.state)),
     ]
@@ -128,7 +127,7 @@ def _draw_remark_line(entry: NodeRow, table: _Table, frame: Frame) -> Line | Non
     remark, style = _choose_remark(entry)
     if cell_len(remark) <= max(0, table.all_columns if _is_away(entry) else table.rest):
         return None
-    indent = 2 + table.name + GAP
+    indent = measure_leds_width(frame) + 1 + table.name + GAP
     return frame.draw_row((" " * indent + frame.fit(remark, frame.inner_width - indent), style))
 
 

@@ -10,6 +10,8 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, QuorumView
 from picluster.core.texts.amounts import spell_count
 from picluster.dashboard.summary_sentence import describe_reserve
 
+LINES = 4
+
 
 def format_reserve(snapshot: ClusterSnapshot) -> tuple[str, Style]:
     """Return the text that says how many more voters may fail, with a style for how serious that is."""
@@ -68,6 +70,6 @@ def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Lin
     return [frame.draw_row(*start, (next((text for text in count_texts if len(text) <= room), ""), QUIET))][:height]
 
 
-PANEL = Panel(_draw, lambda _snapshot, _frame: (4,))
+PANEL = Panel(_draw, lambda _snapshot, _frame: (LINES,))
 LINE = Panel(_draw_line, lambda _snapshot, _frame: (1,))
 """The quorum in a single line."""

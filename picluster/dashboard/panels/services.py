@@ -7,9 +7,8 @@ from collections.abc import Callable, Sequence
 from rich.style import Style
 
 from picluster.core.conditions.rehearsals import Proof
-from picluster.core.conditions.successors import LAST_MAJORITY
 from picluster.core.console.canvas import Align, Frame, Line, Panel, Piece, measure_text_width
-from picluster.core.console.palette import BAD, CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
+from picluster.core.console.palette import CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.events import Severity
@@ -55,7 +54,7 @@ def _format_successor(workload: Workload) -> Piece:
         )
     if workload.successor or not workload.is_running:
         return workload.successor, GOOD
-    return "NONE", BAD if LAST_MAJORITY in workload.succession.reasons else WARNING + STRONG
+    return "NONE", WARNING + STRONG
 
 
 def _format_last_move(workload: Workload) -> Piece:

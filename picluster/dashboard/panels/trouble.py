@@ -1,4 +1,4 @@
-"""The top of the screen: a coloured bar that says whether another dead Pi would be survived, and all problems.
+"""The top of the screen: what has happened, whether another dead Pi would be survived, and all problems.
 
 Texts are wrapped and never shortened. Problems that do not fit are counted, and have a page of their own.
 """
@@ -8,21 +8,28 @@ from __future__ import annotations
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.condition import Condition
 from picluster.core.console.canvas import Frame, Line, Panel
-from picluster.core.console.palette import BARS, GOOD, SEVERITIES, STRONG
+from picluster.core.console.palette import BARS, GOOD, SEVERITIES, STATES, STRONG
+from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.survival import judge_survival
+from picluster.core.texts.headlines import list_headlines
 
 
-def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame) -> list[Line]:
-    """Return the lines of the coloured bar that says whether the cluster would survive another dead Pi."""
-    cluster_outlook = judge_survival(snapshot)
-    word = f" {cluster_outlook.word}  "
-    style = BARS[cluster_outlook.severity]
-    room = max(8, frame.inner_width - len(word))
-    return [
-        frame.draw_row((" " * len(word) if number else word, style + STRONG), (frame.fit(text, room), style))
-        for number, text in enumerate(frame.wrap(cluster_outlook.text, room))
-    ]
+def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame, *, is_brief: bool = False) -> list[Line]:
+    """Return the first headline as a coloured bar, and any second one as coloured text below it.
+
+    With `is_brief`, the second is left out if it is good news.
+    """
+    first, *others = list_headlines(snapshot)
+    headlines = [first, *(other for other in others if not is_brief or other.severity is not Severity.INFO)]
+    indent = max(len(headline.word) for headline in headlines) + 3
+    room = max(8, frame.inner_width - indent)
+    lines = []
+    for headline, styles in zip(headlines, (BARS, STATES), strict=False):
+        style = styles[headline.severity]
+        for number, text in enumerate(frame.wrap(headline.text, room)):
+            word = frame.fit("" if number else f" {headline.word}", indent)
+            lines.append(frame.draw_row((word, style + STRONG), (frame.fit(text, room), style)))
+    return lines
 
 
 def _draw_problem(problem: Condition, frame: Frame) -> list[Line]:
@@ -54,15 +61,17 @@ def draw_problems_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> 
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    bar = _draw_outlook_bar(snapshot, frame)[:height]
+    bar = _draw_outlook_bar(snapshot, frame)
+    if len(bar) + bool(list_cluster_problems(snapshot)) > height:
+        bar = _draw_outlook_bar(snapshot, frame, is_brief=True)[:height]
     return [*bar, *_draw_problems(snapshot, frame, height - len(bar), "press ! to see all")]
 
 
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
-    """Return the panel's two useful heights: the outlook bar with at most one line of problems, and with all of them."""
-    bar_height = len(_draw_outlook_bar(snapshot, frame))
+    """Return the panel's two useful heights: brief headlines with at most one line of problems, and everything."""
     problems_height = sum(len(_draw_problem(problem, frame)) for problem in list_cluster_problems(snapshot))
-    return bar_height + min(1, problems_height), bar_height + problems_height
+    brief_height = len(_draw_outlook_bar(snapshot, frame, is_brief=True)) + min(1, problems_height)
+    return brief_height, len(_draw_outlook_bar(snapshot, frame)) + problems_height
 
 
 PANEL = Panel(_draw, _list_heights)

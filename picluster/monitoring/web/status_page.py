@@ -19,6 +19,7 @@ from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import format_duration, spell_count
+from picluster.core.texts.headlines import list_headlines
 from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
@@ -134,11 +135,15 @@ def render_agent_error(reporter: str, reason: str) -> Markup:
 
 
 def _render_outlook(snapshot: ClusterSnapshot) -> Markup:
-    """Render the section that says whether the cluster would survive another dead Pi, and lists all problems."""
-    cluster_outlook = judge_survival(snapshot)
+    """Render the section that has the headlines, and lists all problems."""
+    cluster_outlook, *risks = list_headlines(snapshot)
     counts = element("div", element("span", describe_counts(snapshot)), _render_voters(snapshot.quorum), kind="counts")
     verdict = element("div", element("h2", cluster_outlook.word), element("p", cluster_outlook.text), counts, kind="verdict")
     problem_elements = [
+        element("p", element("strong", risk.word), f" {risk.text}", kind=f"problem {SEVERITY_CLASSES[risk.severity]}")
+        for risk in risks
+    ]
+    problem_elements += [
         element("p", str(problem), kind=f"problem {SEVERITY_CLASSES[problem.severity]}")
         for problem in list_cluster_problems(snapshot)
     ]
