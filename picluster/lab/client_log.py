@@ -67,6 +67,14 @@ class Outage:
     """Whether the last requests were answered again."""
 
 
+@frozen_dataclass
+class Interruption:
+    """A change of the answering node, or a long time without answers, that is over."""
+
+    end_ns: int
+    outage: Outage
+
+
 class ClientLog:
     """The client's records. Times are nanoseconds of the monotonic clock, nodes go by their names."""
 
@@ -82,8 +90,11 @@ class ClientLog:
         self._counted_from: int | None = None
         """The first request that was answered at once. Earlier ones do not count: there was no service yet, or the kernel
         had delayed them until ARP resolved the address."""
+        self._latest_answered: tuple[int, Request] | None = None
         self.sent = 0
         self.answered = 0
+        self.interruptions: list[Interruption] = []
+        """All since the start, each in its whole length, however many faults it had."""
 
     def add_records(self, records: bytes) -> None:
         """Add the client's packed records, oldest first, to the log."""
@@ -207,6 +218,24 @@ class ClientLog:
             self.sent -= position
         if self._counted_from is not None and number >= self._counted_from:
             self.answered += 1
+            self._record_interruption(number, request)
+
+    def _record_interruption(self, number: int, request: Request) -> None:
+        """Note an answered request, and the interruption that it ends, if any. Late answers end none."""
+        last_number, last = self._latest_answered or (number, request)
+        if number < last_number:
+            return
+        self._latest_answered = number, request
+        lost = max(0, number - last_number - 1)
+        if request.node == last.node and lost * PERIOD_NS < STALE_NS:
+            return
+        first_kept = last_number + 1 - self._first_number
+        gap_ns = request.sent_ns - last.sent_ns
+        if first_kept >= 0:
+            window = self._requests[first_kept : first_kept + lost]
+            gap_ns = sum(end_ns - begin_ns for begin_ns, end_ns in _find_gaps(last, [*window, request]))
+        names = self._node_name_of(last.node), self._node_name_of(request.node)
+        self.interruptions.append(Interruption(request.sent_ns, Outage(*names, gap_ns / 1e6, lost, lost + 1, over=True)))
 
     def _record_audit_answer(self, kind: int, number: int, node: int, at_ns: int) -> None:
         """Record an answer to the auditor, and count a double answer if another node has answered the same request. `kind`

@@ -22,6 +22,8 @@ FLOATING = {"web": "10.77.0.100", "db": "10.77.0.101"}
 DIARY = "diary"
 """The name of the sample service, which may not run twice."""
 DIARY_ADDRESS = "10.77.0.102"
+APPS = ("photos", "wiki", "music", "notes", "books", "mail", "chat")
+"""The names of further services, which only wait."""
 PIS_FOR_TWO_ADDRESSES = 5
 MAX_LAB_VOTERS = 5
 
@@ -55,6 +57,8 @@ class Stack:
     cluster: str = "lab"
     diary: bool = False
     """Whether the service `picluster.lab.sample_service` runs, with a floating address of its own."""
+    has_apps: bool = False
+    """Whether a stack of more than three Pis gets as many of `APPS` as it takes to give each Pi something to run."""
 
     def __post_init__(self) -> None:
         if not FEWEST_PIS <= self.size <= MOST_PIS:
@@ -80,7 +84,13 @@ class Stack:
     def floating(self) -> Mapping[str, str]:
         """The lab's floating IP addresses by name."""
         addresses = dict(FLOATING) if self.size >= PIS_FOR_TWO_ADDRESSES else {"web": FLOATING["web"]}
-        return addresses | ({DIARY: DIARY_ADDRESS} if self.diary else {})
+        apps = {name: f"10.77.0.{103 + number}" for number, name in enumerate(self.apps)}
+        return addresses | ({DIARY: DIARY_ADDRESS} if self.diary else {}) | apps
+
+    @property
+    def apps(self) -> tuple[str, ...]:
+        other_work_count = 3 if self.size >= PIS_FOR_TWO_ADDRESSES else 2
+        return APPS[: self.size - other_work_count] if self.diary and self.has_apps and self.size > FEWEST_PIS else ()
 
     def pi(self, name: str) -> VirtualPi:
         """Return the virtual Pi with this name."""
@@ -102,8 +112,8 @@ class Stack:
         lines += ["[quorum]", f"voters = [{voters}]", ""]
         for name, address in self.floating.items():
             lines += [f"[addresses.{name}]", f'address = "{address}"', ""]
-        if self.diary:
-            lines += [f"[services.{DIARY}]", f'unit = "{DIARY}.service"', f'address = "{DIARY}"', ""]
+        for name in (DIARY, *self.apps) if self.diary else ():
+            lines += [f"[services.{name}]", f'unit = "{name}.service"', f'address = "{name}"', ""]
         for name in self.names:
             lines += [f"[nodes.{name}]", 'lights = { board = "traffic-light" }']
             lines += [f"port = {ports[name]}"] if ports else []

@@ -2,7 +2,7 @@
 
     python -m picluster.lab.executor NODE RUN-DIR DIARY
 
-Its only service is `picluster.lab.sample_service`.
+The service `diary` is `picluster.lab.sample_service`. Each of `APPS` only waits until the executor ends.
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ from pathlib import Path
 
 from picluster.agent.system.executor_socket import LAB_SOCKET, ExecutorEnd
 from picluster.core.system.clock import BootClock
+from picluster.lab.cluster_files import APPS
 from picluster.lab.processes import build_lab_environment
 from picluster.services.daemon.daemon import Executor
 from picluster.services.daemon.start_permits import HUNDREDTH_NS, Permits
 from picluster.services.daemon.world import ExecutorDependencies
 
 AMPLE_MEMORY_MB = 1 << 20
+IDLE_COMMAND = (sys.executable, "-S", "-c", "import sys; sys.stdin.read()")
 
 
 class ProcessUnits:
@@ -39,7 +41,8 @@ class ProcessUnits:
         name = unit.removesuffix(".service")
         allowed_until_ns = int((self._leases / name).read_text(encoding="utf-8").split()[0]) * HUNDREDTH_NS
         if BootClock().now_ns() < allowed_until_ns and not self.pids(name):
-            self._programs[name] = subprocess.Popen(self._command, env=build_lab_environment())
+            command = IDLE_COMMAND if name in APPS else self._command
+            self._programs[name] = subprocess.Popen(command, stdin=subprocess.PIPE, env=build_lab_environment())
 
     def stop(self, unit: str) -> None:
         """Send SIGTERM to the unit's program if it runs."""

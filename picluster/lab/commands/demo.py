@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -82,6 +83,7 @@ def run(options: DemoOptions) -> int:
         play = partial(demo_players.play_animation, options.animation.resolve())
     elif not scripted:
         recording = Recording(options.record.open("w", encoding="utf-8"), "picluster demo") if options.record else None
+        stack = replace(stack, has_apps=True)
         play = partial(demo_players.play_interactively, demo_players.open_status_page_port(), recording)
 
     def play_and_keep_logs(world: World) -> int:

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import sys
 import time
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.console.recent_history import RecentHistory
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
@@ -20,9 +23,11 @@ from picluster.dashboard.screen import View, draw_screen
 from picluster.errors import KernelError, LabError, PiclusterError
 from picluster.lab.backend import ModeChoice
 from picluster.lab.demo import report as demo_report
-from picluster.lab.demo.keys import DemoOperator
+from picluster.lab.demo.keys import BUSY_NOTICE, DemoOperator
 from picluster.lab.demo.script import SCENES, Director, Scene, SceneResult
+from picluster.lab.demo.work import spread_work
 from picluster.lab.fake_sensors import send_sensor_readings
+from picluster.lab.sample_service import read_runs
 from picluster.lab.world import World
 from picluster.monitoring.web.routes import Routes
 
@@ -36,11 +41,11 @@ PICTURE_WIDTH = 96
 """The width of the drawn terminal, in cells."""
 PICTURE_HEIGHT = 30
 """The height of the drawn terminal, in lines."""
-ANIMATION_HEIGHT = 22
+ANIMATION_HEIGHT = 24
 FRAME_S = 0.4
 BEFORE_CUT_S = 3.0
 """How long the animation shows the healthy cluster."""
-AFTER_CUT_S = 10.0
+AFTER_CUT_S = 8.0
 """How long the animation shows the takeover."""
 
 
@@ -54,12 +59,15 @@ def open_status_page_port() -> Listener:
 
 def play_interactively(page: Listener, recording: Recording | None, world: World, choice: ModeChoice) -> int:
     """Start the Pis, and once they are well show the dashboard with its keys until the user quits. Meanwhile the status page
-    is served on the listening socket `page`, and the agents get made-up sensor readings. Return 0."""
+    is served on the listening socket `page`, and the agents get made-up sensor readings. End with a summary,
+    and return 0."""
     director = Director(world)
     print(f"{choice.mode.value} mode: {choice.reason}", flush=True)
     director.start()
-    print("the Pis have found each other; starting their service …", flush=True)
+    print("the Pis have found each other; starting their services …", flush=True)
     director.wait_for_service_node()
+    spread_work(world, director.wait)
+    began_ns = time.monotonic_ns()
     page_notice = f"For your browser: http://{PAGE_HOST}:{page.getsockname()[1]}/ (the demo is in {choice.mode.value} mode)"
     operator = DemoOperator(world, (page_notice,))
     try:
@@ -68,9 +76,15 @@ def play_interactively(page: Listener, recording: Recording | None, world: World
             serve_in_background(page, Routes("", operator.observer_snapshot, time.monotonic).page),
         ):
             director.wait(lambda: is_all_well(operator.snapshot()), WELL_TIMEOUT_S)
-            run_dashboard(operator.snapshot, Keyboard(operator), recording)
+            run_dashboard(operator.snapshot, Keyboard(operator), recording, lambda: operator.wirings)
+            world.client.read_records()
+            summary = demo_report.summarize_session(
+                world.client.ledger, read_runs(world.diary), began_ns, time.monotonic_ns()
+            )
     finally:
         operator.close()
+    with suppress(OSError):  # the terminal may be gone
+        print(f"\n{summary}\n\n{demo_report.NEXT_STEPS}", flush=True)
     return 0
 
 
@@ -114,9 +128,10 @@ def play_and_save_picture(scene: Scene, director: Director, operator: DemoOperat
     Raises LabError if the file cannot be written.
     """
     try:
+        past = RecentHistory()
         settled_s = time.monotonic() + SETTLING_S
         while time.monotonic() < settled_s:
-            operator.snapshot()
+            past = past.with_snapshot(operator.snapshot(), time.monotonic_ns())
             time.sleep(POLL_INTERVAL_S)
         result = director.play(scene, operator.track_external_action)
         snapshot = operator.snapshot()
@@ -124,7 +139,9 @@ def play_and_save_picture(scene: Scene, director: Director, operator: DemoOperat
         while not _shows_power_cut(snapshot) and time.monotonic() < deadline_s:
             time.sleep(POLL_INTERVAL_S)
             snapshot = operator.snapshot()
-        picture = render_svg(snapshot, PICTURE_WIDTH, PICTURE_HEIGHT, View(keys=Keyboard(operator).keys))
+        past = past.with_snapshot(snapshot, time.monotonic_ns())
+        view = View(keys=Keyboard(operator).keys, past=past, wirings=operator.wirings)
+        picture = render_svg(snapshot, PICTURE_WIDTH, PICTURE_HEIGHT, view)
     finally:
         operator.close()
     save_picture(file, picture)
@@ -138,39 +155,42 @@ def _shows_power_cut(snapshot: ClusterSnapshot) -> bool:
 
 
 def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:
-    """Start the Pis, pull the plug of the one that runs the service, and save the dashboard around the takeover to
-    `file` as an animated SVG. Print where it is, and return 0. Raises LabError if the service does not run, or no other
-    Pi took over."""
+    """Start the Pis, pull the plug of the one that holds `web`, and save the dashboard of that time to
+    `file` as an animated SVG. Print where it is, and return 0. Raises LabError if no other Pi took over."""
     director = Director(world)
     director.start()
+    director.wait_for_service_node()
+    spread_work(world, director.wait)
     operator = DemoOperator(world)
-    view = View(keys=Keyboard(operator).keys)
-    screens: list[tuple[float, ClusterSnapshot]] = []
+    screens: list[tuple[int, ClusterSnapshot]] = []
 
     def record_screens(seconds: float) -> None:
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
-            screens.append((time.monotonic(), operator.snapshot()))
+            snapshot = operator.snapshot()
+            notices = tuple(notice for notice in snapshot.notices if notice != BUSY_NOTICE)  # it is about this computer
+            screens.append((time.monotonic_ns(), replace(snapshot, notices=notices)))
             director.wait(lambda: False, FRAME_S)
 
     try:
-        if not director.wait_for_service_node():
-            raise LabError("the demo's service did not start")
-        record_screens(SETTLING_S)
-        screens.clear()
-        record_screens(BEFORE_CUT_S)
-        if not (unplugged := director.wait_for_service_node()):
-            raise LabError("the demo's service has stopped")
-        operator.press(str(world.stack.pi(unplugged).number % 10))
-        record_screens(AFTER_CUT_S)
+        with send_sensor_readings(world):
+            record_screens(SETTLING_S)
+            director.wait(lambda: is_all_well(operator.snapshot()), WELL_TIMEOUT_S)
+            screens.clear()
+            record_screens(BEFORE_CUT_S)
+            if not (unplugged := director.wait_for_holder()):
+                raise LabError("no Pi answers at the address web")
+            operator.press(str(world.stack.pi(unplugged).number % 10))
+            record_screens(AFTER_CUT_S)
     finally:
         operator.close()
-    if (successor := director.wait_for_service_node()) in ("", unplugged):
-        raise LabError(f"no other Pi took over the service from {unplugged}")
-    frames = [
-        Frame(at_s - screens[0][0], draw_screen(snapshot, PICTURE_WIDTH, ANIMATION_HEIGHT, view))
-        for at_s, snapshot in screens
-    ]
+    if (successor := director.wait_for_holder()) in ("", unplugged):
+        raise LabError(f"no other Pi took over web from {unplugged}")
+    view = View(keys=Keyboard(operator).keys, wirings=operator.wirings)
+    frames = []
+    for at_ns, snapshot in screens:
+        view = replace(view, past=view.past.with_snapshot(snapshot, at_ns))
+        frames.append(Frame((at_ns - screens[0][0]) / 1e9, draw_screen(snapshot, PICTURE_WIDTH, ANIMATION_HEIGHT, view)))
     title = f"picluster demo: {unplugged} loses its power, and {successor} takes over"
     save_picture(file, render_animated_svg(frames, frames[-1].at_s + FRAME_S, PICTURE_WIDTH, title))
     print(f"{title}; saved as {file}")
@@ -220,6 +240,8 @@ def play_script(world: World, choice: ModeChoice, *, as_json: bool, picture: Pat
             if results[-1].failure:
                 break
         print_progress(f"\n{demo_report.summarize_results(results)}")
+        if not any(result.failure for result in results):
+            print_progress(f"\n{demo_report.NEXT_STEPS}")
     except PiclusterError as error:
         failure = str(error)
         print_progress(f"FAILED  {failure}")

@@ -18,11 +18,14 @@ from picluster.agent.observation.observer import SnapshotFeed
 from picluster.agent.requests import Activate, Move, Standby
 from picluster.agent.system.control import ask
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.snapshot import ClientView, ClusterSnapshot, NodeState, NodeView
+from picluster.core.model.messages import Cause
+from picluster.core.model.snapshot import ClientView, ClusterSnapshot, FloatingView, NodeState, NodeView
 from picluster.errors import LabError, PiclusterError
-from picluster.lab.client_log import RATE, Outage
+from picluster.lab.client_log import RATE
+from picluster.lab.demo.report import describe_outage
 from picluster.lab.demo.script import START_TIMEOUT_S
 from picluster.lab.world import ANSWER_TIMEOUT_S, Fault, World
+from picluster.lights.boards import Wiring, wiring_of
 
 BUSY_NOTICE = "This computer is busy: outages may be longer, and web may move on its own."
 LOSS_PERCENT = 20
@@ -63,6 +66,7 @@ class DemoOperator:
         self._prompt_until = 0.0
         self._pending: deque[Action] = deque()
         self._last_outage_text = ""
+        self._opened_s = time.monotonic()
         self._plugged_s: dict[str, float] = {}
         self._booter = ThreadPoolExecutor(1)
         self._boots: dict[str, Future[None]] = {}
@@ -155,7 +159,20 @@ class DemoOperator:
         latest = blame_computer_for_lateness(self._feed.latest(), load / (os.cpu_count() or 1))
         nodes = tuple(self._add_fault_note(node) for node in latest.nodes)
         notices = (*filter(None, [self._suggest_key(latest)]), *self._notices, *latest.notices)
-        return replace(latest, nodes=nodes, client=self._build_client_view(), notices=notices)
+        addresses = tuple(map(self._forget_earlier_move, latest.addresses))
+        return replace(latest, nodes=nodes, addresses=addresses, client=self._build_client_view(), notices=notices)
+
+    def _forget_earlier_move(self, floating: FloatingView) -> FloatingView:
+        """Return the address as its holder's from the start, if it last moved while the demo was being set up."""
+        move = floating.last_move
+        if move is None or move.ago_s < time.monotonic() - self._opened_s:
+            return floating
+        return replace(floating, last_move=replace(move, previous="", cause=Cause.FIRST.value, outage_ms=0.0))
+
+    @property
+    def wirings(self) -> dict[str, Wiring]:
+        """The LEDs of the Pis, by name."""
+        return {node.name: wiring_of(node) for node in self._feed.inventory.nodes}
 
     def _suggest_key(self, snapshot: ClusterSnapshot) -> str:
         """Return which key ends a fault that lasts, or else which pulls the holder's plug; empty without a holder."""
@@ -298,6 +315,9 @@ class DemoOperator:
             if not outage.over and now_ns - action.at_ns < OUTAGE_TIMEOUT_NS:
                 return
             self._pending.popleft()
+            ended = [past.outage for past in self._world.client.ledger.interruptions if past.end_ns > action.at_ns]
+            if outage.over and ended:  # it may have begun before the action, such as plugging a Pi in again
+                outage = max(ended, key=lambda whole: whole.outage_ms)
             self._last_outage_text = describe_outage(action.what, outage)
 
     def _build_client_view(self) -> ClientView:
@@ -347,13 +367,3 @@ def blame_computer_for_lateness(snapshot: ClusterSnapshot, load_per_core: float)
     )
     notices = (BUSY_NOTICE,) if lateness_ms >= snapshot.slack_ms / 2 or load_per_core > 1 else ()
     return replace(snapshot, nodes=nodes, notices=(*snapshot.notices, *notices))
-
-
-def describe_outage(action: str, outage: Outage) -> str:
-    """Describe the outage that an action caused, such as `pi1 → pi3 in 143 ms, 141 of 1,000 requests lost`."""
-    lost = f"{outage.lost:,} of {outage.requests:,} requests lost"
-    if not outage.over:
-        return f"{action}: nobody answered within {outage.outage_ms / 1e3:.1f} s, {lost}"
-    if outage.before == outage.after or not outage.before:
-        return f"{action}: {lost}" if outage.lost else f"{action}: no requests lost"
-    return f"{outage.before} → {outage.after} in {outage.outage_ms:.0f} ms, {lost}"

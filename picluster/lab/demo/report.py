@@ -7,14 +7,24 @@ import textwrap
 from collections.abc import Sequence
 from pathlib import Path
 
-from picluster.lab.cluster_files import Stack
+from picluster.core.texts.amounts import format_milliseconds
+from picluster.lab.client_log import ClientLog, Outage
+from picluster.lab.cluster_files import DIARY, Stack
 from picluster.lab.demo.script import SceneResult
+from picluster.lab.sample_service import Runs
 
 COLUMNS = ((28, "what happens"), (7, "from"), (10, "to"), (9, "outage"), (15, "requests lost"))
 """The columns are wide enough for pi10 and for seconds; with the last one they fit into 80 characters."""
 ROW_WIDTH = 80
 HEADING = "".join(title.ljust(width) for width, title in COLUMNS) + "two at once"
 LOG_TAIL_LINES = 12
+MOST_OUTAGES = 8
+NEXT_STEPS = """\
+Next: do the same with real Pis.
+  picluster new home          describe your cluster
+  picluster image flash pi1   write an SD card for each Pi
+  picluster up                set the Pis up
+  picluster watch             open the dashboard, and pull a plug"""
 
 
 def format_progress(title: str) -> str:
@@ -26,7 +36,7 @@ def format_row(result: SceneResult) -> str:
     """Return the table row for a scene's result, with any failure, remark or reason for skipping below it."""
     if result.skipped:
         return append_explanation(f"{result.title.ljust(COLUMNS[0][0])}not shown here:", result.skipped)
-    lost = f"{result.lost:,} of {result.requests:,}" if result.requests else ""
+    lost = f"{result.lost:,}" if result.requests else ""
     cells = (
         result.title,
         result.held or "nobody",
@@ -73,6 +83,39 @@ def summarize_results(results: Sequence[SceneResult]) -> str:
         for service in services
     )
     return text + service_text
+
+
+def describe_outage(action: str, outage: Outage) -> str:
+    """Describe the outage that an action caused, such as `pi1 → pi3: no answer for 143 ms, 141 requests lost`."""
+    lost = f"{outage.lost:,} {'request' if outage.lost == 1 else 'requests'} lost"
+    gap = f"no answer for {format_milliseconds(outage.outage_ms)}, {lost}" if outage.lost else "no requests lost"
+    if not outage.over:
+        return f"{action}: nobody answered within {outage.outage_ms / 1e3:.1f} s, {lost}"
+    if outage.before == outage.after or not outage.before:
+        return f"{action}: {gap}"
+    return f"{outage.before} → {outage.after}: {gap}"
+
+
+def summarize_session(client: ClientLog, runs: Runs, began_ns: int, now_ns: int) -> str:
+    """Return the closing text of the demo with keys, which opened at `began_ns`. `runs` are those of the sample service."""
+    outages = [interruption.outage for interruption in client.interruptions if interruption.end_ns > began_ns]
+    lines = [f"What the client saw at web, in {client.sent:,} requests:"]
+    if outages[MOST_OUTAGES:]:
+        lines.append(f"  … {len(outages) - MOST_OUTAGES} earlier interruptions")
+    lines += [f"  {describe_outage(outage.before, outage)}" for outage in outages[-MOST_OUTAGES:]]
+    if not client.answering_node(now_ns):
+        lines.append("  no Pi answered at the end")
+    elif not outages:
+        lines.append("  the same Pi answered throughout")
+    double_ms = client.double_ms
+    lines.append(
+        f"✗ Two Pis answered at once for {double_ms:.0f} ms." if double_ms else "✓ No two Pis ever answered at once."
+    )
+    if overlap_ms := runs.overlap_ms():
+        lines.append(f"✗ {DIARY} ran twice for {overlap_ms:.0f} ms.")
+    elif len({node for (node, _), (_, last_ns) in runs.spans.items() if last_ns > began_ns}) > 1:
+        lines.append(f"✓ {DIARY} restarted on another Pi, and never ran twice.")
+    return "\n".join(lines)
 
 
 def format_json(

@@ -175,17 +175,17 @@ def without_markup(svg):
 def assert_drawn(picture: Path, mode: str, cut: dict[str, Any], within_ms: float) -> None:
     """The dashboard as it stood after the power cut, with what the client said of it."""
     words = without_markup(picture.read_text(encoding="utf-8"))
-    told = re.search(rf"{cut['held']}→{cut['took_over']}in(\d+)ms,[\d,]+of[\d,]+requestslost", words)
+    told = re.search(rf"{cut['held']}→{cut['took_over']}:noanswerfor([\d.]+)(m?)s,[\d,]+requestslost", words)
     assert told is not None, words
     # Two judges with the same books, of whom one began to look a little earlier: a request that was lost just before counts.
-    assert abs(int(told[1]) - cut["outage_ms"]) <= within_ms
+    assert abs(float(told[1]) * (1 if told[2] else 1_000) - cut["outage_ms"]) <= within_ms
     assert f"answeredby{cut['took_over']}" in words
     assert "nopower" in words
     assert f"{mode}mode" in words
 
 
 @pytest.mark.scenario
-def test_the_animation_shows_the_service_before_and_after_the_takeover(tmp_path):
+def test_the_animation_shows_the_address_before_and_after_the_takeover(tmp_path):
     picture = tmp_path / "pulled-plug.svg"
     command = demo("--animation", str(picture))
     done = subprocess.run(command, capture_output=True, text=True, timeout=WHOLE_S, check=False, stdin=subprocess.DEVNULL)
@@ -194,7 +194,7 @@ def test_the_animation_shows_the_service_before_and_after_the_takeover(tmp_path)
     [(unplugged, successor)] = re.findall(r"(pi\d) loses its power, and (pi\d) takes over", drawn)
     assert unplugged != successor
     words = without_markup(drawn)
-    assert words.index("SAFE") < words.index("nopower") < words.rindex(f"diaryrunning{successor}")
+    assert words.index("SAFE") < words.index(f"{unplugged}isdown.") <= words.rindex("webmovedto")
     assert "No failover left" in drawn
 
 
@@ -265,3 +265,5 @@ def test_it_says_that_it_is_starting_and_opens_the_dashboard_on_healthy_pis(tmp_
     assert said.code == 0
     assert said.text.startswith("starting 3 virtual Pis")
     assert re.findall("SAFE|WAIT|DOWN|AT RISK", said.text)[0] == "SAFE"
+    after_the_dashboard = said.text.rpartition("What the client saw")[2]
+    assert after_the_dashboard.index("No two Pis ever answered at once") < after_the_dashboard.index("picluster new home")

@@ -69,7 +69,7 @@ def test_a_digit_pulls_the_holders_cable_and_the_client_says_what_it_cost() -> N
         operator.press(holder[-1])
         assert operator.prompt == f"{holder}: power cable pulled"
         dark = until(operator, lambda seen: recent(seen) != "")
-        assert re.fullmatch(rf"{holder} → pi\d in \d+ ms, [\d,]+ of [\d,]+ requests lost", recent(dark))
+        assert re.fullmatch(rf"{holder} → pi\d: no answer for [\d.]+ m?s, [\d,]+ requests lost", recent(dark))
         assert {node.name: node.note for node in dark.nodes}[holder] == "no power"
         operator.press(holder[-1])
         assert operator.prompt == f"{holder}: plugged in"

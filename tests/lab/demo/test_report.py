@@ -6,10 +6,15 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.lab.client_log import Outage
+import pytest
+
+from picluster.cli.command_line import parse_line
+from picluster.lab.client_log import ANSWERED, Outage, pack_record
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo import report as demo_report
 from picluster.lab.demo.script import SCENES, SceneResult, judge_scene
+from picluster.lab.sample_service import Runs
+from tests.lab.test_client_log import MS, PI1, PI2, PI3, ledger_of
 
 CUT, RETURN = SCENES[:2]
 HEADINGS = tuple(title for _, title in demo_report.COLUMNS)
@@ -19,7 +24,7 @@ TOOK_OVER = Outage("pi10", "pi9", 143.2, 141, 1_000, over=True)
 def test_a_result_is_a_row_of_at_most_80_columns_below_its_heading() -> None:
     result = judge_scene(CUT, "partition: pi10 is cut off", "pi10", TOOK_OVER, 0.0)
     row = demo_report.format_row(result)
-    assert row == "partition: pi10 is cut off  pi10   pi9       143 ms   141 of 1,000   0 ms"
+    assert row == "partition: pi10 is cut off  pi10   pi9       143 ms   141            0 ms"
     assert row.index("143") == demo_report.HEADING.index("outage")
     assert len(demo_report.HEADING) <= 80
 
@@ -29,7 +34,7 @@ def test_every_column_holds_the_longest_that_a_stack_of_ten_can_say() -> None:
     for scene in SCENES:
         title = scene.title.format(holder="pi10", other="pi10", runner="pi10")
         row = demo_report.format_row(judge_scene(scene, title, "pi10", slow, 0.0)).splitlines()[0]
-        for cell, heading in zip((title, "pi10", "nobody", "9,999 ms", "9,999 of"), HEADINGS, strict=True):
+        for cell, heading in zip((title, "pi10", "nobody", "9,999 ms", "9,999"), HEADINGS, strict=True):
             begin = demo_report.HEADING.index(heading)
             assert row[begin:].startswith(f"{cell} ")
             assert begin == 0 or row[begin - 1] == " "
@@ -77,6 +82,32 @@ def test_programs_get_every_figure_and_the_reasons() -> None:
         demo_report.format_json("loopback", "as requested", Stack(3), 0.0, [], "they did not find each other")
     )
     assert (failed["ok"], failed["failures"]) == (False, ["they did not find each other"])
+
+
+def test_the_summary_has_each_outage_of_the_session_once_and_whole() -> None:
+    client = ledger_of((PI2, 50), (PI1, 950), (None, 141), (PI2, 900), (None, 70_000), (PI3, 500), (None, 3), (PI3, 500))
+    runs = Runs()
+    for node, at_ms in (("pi2", 2_000), ("pi3", 72_000)):
+        runs.record_line(node, 1, at_ms * MS)
+    assert demo_report.summarize_session(client, runs, 500 * MS, 73_044 * MS).splitlines()[1:] == [
+        "  pi1 → pi2: no answer for 142 ms, 141 requests lost",
+        "  pi2 → pi3: no answer for 70 s, 70,000 requests lost",
+        "✓ No two Pis ever answered at once.",
+        "✓ diary restarted on another Pi, and never ran twice.",
+    ]
+
+
+def test_the_summary_hides_neither_a_double_answer_nor_an_outage_that_lasts() -> None:
+    client = ledger_of((PI1, 100), (None, 900))
+    client.add_records(pack_record(ANSWERED, PI2, 50, 51 * MS))
+    summary = demo_report.summarize_session(client, Runs(), 0, 1_000 * MS)
+    assert summary.splitlines()[1:] == ["  no Pi answered at the end", "✗ Two Pis answered at once for 1 ms."]
+
+
+@pytest.mark.parametrize("line", demo_report.NEXT_STEPS.splitlines()[1:])
+def test_each_next_step_is_a_valid_command(line: str) -> None:
+    _, verb, *words = line.strip().partition("  ")[0].split()
+    parse_line(verb, words)
 
 
 def test_last_words_are_the_ends_of_the_logs_that_say_something(tmp_path: Path) -> None:
