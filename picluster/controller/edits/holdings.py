@@ -113,6 +113,8 @@ class Holdings:
     """The services whose containers run."""
     marks: tuple[AppMark, ...] = ()
     applied: AppliedSettings = field(default_factory=AppliedSettings)
+    new_volumes: tuple[str, ...] = ()
+    """The volumes that were added while another node was off, sorted (`picluster.controller.edits.new_volumes`)."""
 
     def list_storage_kinds(self, name: str) -> tuple[str, ...]:
         """Return the kinds ("btrfs", "drbd") in which the node's card has a file of the named volume."""
@@ -152,6 +154,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         tuple(answer.get("containers", ())),
         tuple(parse_marks(answer.get("orders", "").splitlines())),
         read_applied_settings(answer.get("applied", "")),
+        tuple(answer.get("new_volumes", ())),
     )
 
 

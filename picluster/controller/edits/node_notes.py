@@ -2,6 +2,7 @@
 
 which folders have had data          `picluster.controller.edits.folder_needs`
 which services await a recovery      `picluster.controller.recovery.procedure`
+which volumes have never had data    `picluster.controller.edits.new_volumes`
 which images are earlier ones        `picluster.provision.remote.edits.earlier_images`
 which updates were undone            `picluster.controller.cluster.installed_inventory`
 """
@@ -14,8 +15,9 @@ from contextlib import suppress
 from picluster.controller.cluster.installed_inventory import collect_undone_sections
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation, Holdings, collect_used_volumes
+from picluster.controller.edits.new_volumes import describe_waiting_apps, is_known_as_unused, list_volumes_to_note
 from picluster.controller.edits.renames import match_edited_services
-from picluster.controller.edits.requests import NoteNeeds, NoteUndoneUpdates
+from picluster.controller.edits.requests import NoteNeeds, NoteNewVolumes, NoteUndoneUpdates
 from picluster.controller.edits.verdict import is_edited
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
@@ -43,7 +45,8 @@ class NodeNotes:
     who: str
 
     def describe_missing_data(self) -> Iterator[str]:
-        """Yield the plan's notices about services that begin empty, or wait for their earlier data."""
+        """Yield the plan's notices about services that begin empty, or wait for their earlier data or for a node."""
+        yield from describe_waiting_apps(self.now)
         for node in (node for node in self.planned if node in self.now.seen):
             yield from self._make_folder_needs(self.now.seen).describe_missing_data(node)
         yield from (
@@ -65,6 +68,13 @@ class NodeNotes:
         }
         renamed = {old.name: new.name for old, new in match_edited_services(self.now).items() if old.name != new.name}
         self._send_needs(holdings_by_node, {*self.planned, *(node for node, _ in guessed)}, renamed=renamed)
+        new_volumes = {
+            node: names
+            for node in self.planned
+            if node in holdings_by_node
+            and (names := list_volumes_to_note(self.now, node)) != holdings_by_node[node].new_volumes
+        }
+        self.step(new_volumes, lambda node: NoteNewVolumes(self.who, new_volumes[node]))
         held = {
             node: services
             for node in self.planned
@@ -175,6 +185,8 @@ class NodeNotes:
 
             The voters may have got their new cards one after the other, while its service did not run.
             """
+            if is_known_as_unused(situation, volume.name):
+                return False
             is_old = all(volume.name in collect_used_volumes(inventory) for _, inventory in situation.list_inventories())
             is_unknown = not situation.latest_record(volume.name).had_data and not any(
                 holdings.journal for holdings in situation.seen.values()

@@ -84,6 +84,13 @@ class RememberVolumes(EditStep):
     forget: Sequence[str]
 
 
+class NoteNewVolumes(EditStep):
+    """Replace the list of the volumes that wait for their first start."""
+
+    step = "new"
+    names: Sequence[str]
+
+
 class NoteUndoneUpdates(EditStep):
     """Note the updates that were taken back, so that a new card gets the version that runs."""
 

@@ -6,9 +6,12 @@ from itertools import count
 
 import pytest
 
+from picluster.core.majority import is_majority
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.rules.lineage import Holding
+from picluster.volumes.rules.messages import ReadRecord
 from picluster.volumes.rules.record import Record
+from tests.volumes.daemon.house import Disk, Records
 from tests.volumes.daemon.simulation import FAULTS, Breach, SteppedCopies, SteppedRecord, SteppedSender, World
 
 WITHOUT_ROT = tuple(fault for fault in FAULTS if fault != "rot")
@@ -77,6 +80,42 @@ def test_a_writers_old_card_is_found_out_although_the_record_names_another_write
     assert not world.sender
     world.start("pi2")
     assert world.sender
+
+
+class BeginsByMajority(SteppedRecord):
+    """It takes a volume for new if a majority has no record of it."""
+
+    def _read_with_answers(self, volume):
+        answers = self._ask_voters(ReadRecord(volume.name), lambda _answers: False)
+        if is_majority(answers, self._node.voters()) and not any(record.turn for record in answers.values()):
+            return Record(current=volume.nodes[:1]), answers
+        return super()._read_with_answers(volume)
+
+
+def start_beside_a_voter_that_has_missed_the_volume(record):
+    """Each fault alone is harmless: pi3 misses the first start, pi1 gets a new card, and pi2 is off."""
+
+    class Home(World):
+        record_kind = record
+
+    world = next(world for seed in count() if (len((world := Home(seed)).voters), len(world.volume.nodes)) == (3, 2))
+    world.start("pi1")
+    world.cut("pi3")
+    world.records["pi3"] = Records()  # the first record was on its way
+    world.work(is_calm=True)
+    world.cut("pi1")
+    world.cut("pi2")
+    world.disks["pi1"], world.records["pi1"] = Disk(), Records()
+    world.boot("pi1")
+    world.boot("pi3")
+    world.start("pi1")
+    return world
+
+
+def test_a_majority_is_not_enough_to_begin_a_volume():
+    assert not start_beside_a_voter_that_has_missed_the_volume(SteppedRecord).sender
+    with pytest.raises(Breach, match="starts with 0 writes"):
+        start_beside_a_voter_that_has_missed_the_volume(BeginsByMajority)
 
 
 class WritesWithoutLease(SteppedRecord):

@@ -24,6 +24,7 @@ from picluster.provision.remote.edits.places import (
     APPLIED_SETTINGS_FILE,
     INVENTORY,
     JOURNAL,
+    NEW_VOLUMES_FOLDER,
     RECORDS,
     REMOVED_VOLUMES_FILE,
     UNDONE_UPDATES_FILE,
@@ -38,7 +39,7 @@ from picluster.provision.remote.edits.places import (
 )
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.manifest import sync_folder
+from picluster.provision.remote.manifest import ensure_state_directory, sync_folder
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
@@ -159,6 +160,15 @@ def record_removed_volumes(node: Node, request: Request) -> None:
     write_json_note(node, REMOVED_VOLUMES_FILE, {**removed_volumes, **request["volumes"]})
 
 
+def record_new_volumes(node: Node, request: Request) -> None:
+    """Keep an empty file for each of the request's `names`, and no other."""
+    folder = ensure_state_directory(node, NEW_VOLUMES_FOLDER)
+    for file in [file for file in folder.iterdir() if file.name not in request["names"]]:
+        file.unlink()
+    for name in request["names"]:
+        put_file(folder / name, b"", 0o644)
+
+
 def record_undone_updates(node: Node, request: Request) -> None:
     """Store the request's inventory sections as this node's record of the updates that were undone."""
     write_json_note(node, UNDONE_UPDATES_FILE, request["sections"])
@@ -176,6 +186,7 @@ STEPS = {
     "remember": record_removed_volumes,
 }
 STEPS |= {
+    "new": record_new_volumes,
     "undone": record_undone_updates,
     "applied": record_applied_settings,
     "needs": folders.note_needs,

@@ -16,6 +16,7 @@ from picluster.provision.remote.edits.places import (
     APPLIED_SETTINGS_FILE,
     INVENTORY,
     JOURNAL,
+    NEW_VOLUMES_FOLDER,
     RECORDS,
     REMOVED_VOLUMES_FILE,
     UNDONE_UPDATES_FILE,
@@ -28,7 +29,7 @@ from picluster.provision.remote.edits.places import (
     read_json_note,
 )
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import Node
+from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import ControllerChannel
 
 ORDERS = "/var/lib/picluster-orders/service-orders"
@@ -77,6 +78,7 @@ def collect_holdings(node: Node, paths: list[str]) -> dict[str, Any]:
         "orders": node.read_text(ORDERS),
         "applied": node.read_text(APPLIED_SETTINGS_FILE),
         "left": read_json_note(node, REMOVED_VOLUMES_FILE),
+        "new_volumes": sorted(file.name for file in node.locate(f"{STATE}/{NEW_VOLUMES_FOLDER}").glob("*")),
         "journal": read_json_note(node, JOURNAL),
         "mounts": [*(path for path, is_ours in classify_mounts(node).items() if not is_ours), *list_fstab_mounts(node)],
         "filled": {path: _measure_used_bytes(node, path) for path in paths if has_files(node.locate(path))},

@@ -21,6 +21,7 @@ RECORDS = f"{VOLUMES_ROOT}/records.json"
 JOURNAL = f"{STATE}/edit.json"
 UNDONE_UPDATES_FILE = f"{STATE}/undone-updates.json"
 APPLIED_SETTINGS_FILE = f"{STATE}/applied.json"
+NEW_VOLUMES_FOLDER = "new-volumes"
 REMOVED_VOLUMES_FILE = f"{STATE}/left-volumes.json"
 
 
