@@ -25,6 +25,11 @@ def start_note_name(service: str) -> str:
     return f"{service}.start"
 
 
+def restore_marker_path(service: str) -> str:
+    """Return the path of the file that exists while the service must not start on this node before a recovery ends."""
+    return f"/var/lib/picluster/awaited/{service}"
+
+
 def end_note_name(service: str) -> str:
     """Return the name of the note that a unit writes when its container has ended by itself: `INVOCATION_ID EXIT_CODE`."""
     return f"{service}.end"

@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import Node
-from picluster.core.model.service_notes import format_start_check
+from picluster.core.model.service_notes import format_start_check, restore_marker_path
 from picluster.core.model.services import Service
 from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
 from picluster.errors import ProvisionError
@@ -16,8 +16,6 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import RemoteRequest
 from picluster.provision.software.unit_files import read_unit_files
-
-AWAITED = "/var/lib/picluster/awaited"
 
 
 class EditStep(RemoteRequest[None]):
@@ -69,6 +67,5 @@ def run_edit_step(pool: NodePool, nodes: Sequence[Node], step_for: Callable[[str
 def _build_drop_in(service: str) -> str:
     """Return the addition to the service's unit that refuses a start while its restore is awaited."""
     message = f"{Reason(Code.RESTORE_AWAITED)}. Run: picluster recover"
-    return (
-        f"[Service]\nExecCondition=+{format_start_check(service, [f'{AWAITED}/{service}'], Code.RESTORE_AWAITED, message)}\n"
-    )
+    check = format_start_check(service, [restore_marker_path(service)], Code.RESTORE_AWAITED, message)
+    return f"[Service]\nExecCondition=+{check}\n"

@@ -12,7 +12,13 @@ from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd,
 from picluster.agent.system.lease_record import read_leases
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.measures import MEGABYTE
-from picluster.core.model.service_notes import NOTE_BYTES, note_path, ports_stamp_path, silent_share_name
+from picluster.core.model.service_notes import (
+    NOTE_BYTES,
+    note_path,
+    ports_stamp_path,
+    restore_marker_path,
+    silent_share_name,
+)
 from picluster.core.model.services import LEASES_DIR
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.signal_orders import Order
@@ -84,6 +90,7 @@ def run_executor() -> None:
             detail=systemd.detail,
             end_wait=partial(release_suspended_writes, log=log),
             has_left_ports=partial(card.ask, has_left_ports, unknown=False),
+            awaits_recovery=partial(card.ask, awaits_recovery, unknown=False),
             is_card_full=partial(card.ask, is_card_full, unknown=False),
             version=partial(card.ask, read_reported_version, unknown=UNKNOWN_VERSION),
             file_system=partial(card.ask, Shares().file_system, unknown="unknown"),
@@ -144,6 +151,10 @@ def has_left_ports(service: str) -> bool:
         return Path(ports_stamp_path(service)).stat().st_size > 0
     except OSError:
         return False
+
+
+def awaits_recovery(service: str) -> bool:
+    return os.access(restore_marker_path(service), os.F_OK)
 
 
 def is_share_silent(share: str) -> bool:

@@ -314,6 +314,8 @@ class ServiceMonitor:
         # Podman writes to the card at each start. Other programs may do without, so only their failures are put down to it.
         has_failed = state == "failed" or self.obstacles[task.name].cause == FULL_CARD
         is_running = state in ("active", "reloading", "deactivating")  # the stop of a container may free the card
+        if not (is_running or task.stopped) and world.awaits_recovery(task.name):  # `recover` stops it while it works
+            yield Reason(Code.RESTORE_AWAITED)
         if task.once and not is_running and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
         for volume in task.volumes:

@@ -108,6 +108,8 @@ class ExecutorDependencies:
     """Returns the devices that a privileged container has opened."""
     has_left_ports: Callable[[str], bool] = lambda _service: False
     """Whether a service that runs everywhere leaves its ports here to another program."""
+    awaits_recovery: Callable[[str], bool] = lambda _service: False
+    """Whether a service's unit refuses to start here until `recover` has finished."""
     is_card_full: Callable[[], bool] = lambda: False
     version: Callable[[str], tuple[int, str, tuple[int, ...] | None]] = lambda _service: (0, "", None)
     """The number, the digest and the ports of a service's installed version."""

@@ -69,6 +69,7 @@ class Board:
         self.world = ExecutorDependencies(
             *(lambda: self.now_ns, agent, self.systemd, processes, permits, lambda _: True, 1_024, pytest.fail, str),
             volume_note=lambda name: {"home": self.note, opening_note_name("home"): self.opening}.get(name, ""),
+            awaits_recovery=lambda _name: "held back" in self.details,
             is_card_full=lambda: self.is_card_full,
             own_note=lambda name: self.details.get("start note" if name == start_note_name("home") else "own note", ""),
             detail=lambda _unit, name: self.details.get(name, ""),
@@ -389,6 +390,17 @@ def test_a_failure_on_a_full_card_ends_when_the_card_has_room(board, task):
     assert board.report() == (ServiceState.MISSING, "its card is full")
     board.is_card_full = False
     board.hears(Guard((task,)))
+    assert board.report() == (ServiceState.STOPPED, "")
+
+
+def test_a_node_that_would_refuse_the_start_says_so_before_any_attempt(board):
+    board.details["held back"] = "yes"
+    board.hears(Guard((HOME,)))
+    assert board.report() == (ServiceState.MISSING, "its recovery is not finished")
+    board.hears(Guard((replace(HOME, stopped=True),)))
+    assert board.report()[0] is ServiceState.STOPPED, "a recovery can bring the address here"
+    del board.details["held back"]
+    board.hears(Guard((HOME,)))
     assert board.report() == (ServiceState.STOPPED, "")
 
 
