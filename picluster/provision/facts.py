@@ -204,6 +204,15 @@ class Facts:
     """Modules that the running kernel neither has built in nor can load."""
     disks: tuple[DiskFact, ...] = ()
     listeners: tuple[ListenerFact, ...] = ()
+    software_python: str = ""
+    """The version of Python for which `software` was installed, such as `3.11`."""
+
+    @property
+    def python_change(self) -> str:
+        """A sentence if a system upgrade has replaced the Python of the installed software; otherwise empty."""
+        present = ".".join(self.python.split(".")[:2])
+        has_changed = self.software_python not in ("", present) and present
+        return f"Python has changed from {self.software_python} to {present}" if has_changed else ""
 
 
 def merge_queries(questions: Iterable[FactsQuery]) -> FactsQuery:
@@ -269,6 +278,7 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         interfaces=tuple(_read_interface_fact(entry) for entry in reader.read_objects("interfaces")),
         agent=None if agent is None else _read_agent_fact(reader.require_object("agent", agent)),
         software=reader.read_text("software"),
+        software_python=reader.read_text("software_python"),
         files={path: _read_file_fact(entry) for path, entry in reader.read_objects_by_name("files").items()},
         damaged=frozenset(reader.read_texts("damaged")),
         devices=frozenset(reader.read_texts("devices")),

@@ -307,6 +307,8 @@ class Software:
             reason = "missing"
         elif active_path == self.path:
             reason = "is damaged" if self.link in facts.damaged else "is incomplete"
+        elif facts.python_change and installed_version == self.version:
+            reason = f"is rebuilt because {facts.python_change}"
         else:
             reason = self._describe_version_change(installed_version)
         is_downgrade = wheels.is_older(self.version, installed_version)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -14,12 +15,13 @@ from picluster.agent.configuration import NodeSettings
 from picluster.agent.requests import CompanionParts, SensorReadings
 from picluster.agent.system.agent_followers import make_agent_client, read_settings_with_digest, reload_on_change
 from picluster.agent.system.history_file import HistoryFile
+from picluster.agent.system.python_version import describe_changed_python
 from picluster.agent.system.sensors import Sensors
 from picluster.agent.system.sensors.calls import is_synchronised
 from picluster.core.model.vitals import Vitals
 from picluster.core.signal_orders import Order
 from picluster.core.system.daemon import Daemon
-from picluster.errors import ControlError
+from picluster.errors import ControlError, PiclusterError
 from picluster.failover.system.boot_state import read_kernel_boot_id
 from picluster.features import load_feature_parts
 
@@ -29,6 +31,7 @@ PERIOD_S = 5.0
 STATUS_PERIOD_S = 20.0
 """The longest time between two reports on the companion's parts, which the agent drops after half a minute too."""
 STATUS_PAUSE_S = 0.25
+SOFTWARE_PERIOD_S = 300.0
 
 
 def report_sensors(sensors: Callable[[], Vitals], client: AgentClient, period_s: float = PERIOD_S) -> None:
@@ -51,6 +54,14 @@ def report_parts(client: AgentClient, digest: str) -> None:
         with suppress(ControlError):
             client.ask(CompanionParts(client.parts.build_status(digest)))
         client.wait(STATUS_PERIOD_S)
+
+
+def check_software(client: AgentClient) -> None:
+    """Raise PiclusterError as soon as the system has another Python. `up` then builds the software for it."""
+    while not client.ended:
+        if change := describe_changed_python(Path(sys.prefix)):
+            raise PiclusterError(change)
+        client.rest(SOFTWARE_PERIOD_S)
 
 
 def run_companion(path: Path, history: Path | None = None) -> None:
@@ -78,6 +89,7 @@ def run_parts(path: Path, daemon: Daemon, history: Path | None = None) -> Order:
         *list_companion_parts(settings, client, event_history.wrap_sensors if event_history else lambda sensors: sensors)
     ]
     parts_to_run.append(CompanionPart("status", partial(report_parts, client, digest)))
+    parts_to_run.append(CompanionPart("software check", partial(check_software, client)))
     if event_history is not None:
         client.listeners.append(event_history.receive_message)
         parts_to_run.append(CompanionPart("history", partial(event_history.keep_writing, client)))

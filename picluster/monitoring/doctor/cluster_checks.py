@@ -72,6 +72,8 @@ def check_agent(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]
         yield good("runs")
     elif unit is None or unit.load == "not-found":
         yield bad("no agent is installed there", command=evidence.build_up_command())
+    elif change := examined.facts.python_change:
+        yield bad(f"cannot start because {change}", command=evidence.build_up_command())
     else:
         state = f"its unit is {unit.active} and {unit.enabled or 'not enabled'}"
         yield bad(

@@ -59,7 +59,7 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
         "watchdog": _infer_watchdog_state(node),
         "agent": agent,
         "damaged": _list_damaged_paths(node, question.get("environments", ()), has_agent=agent is not None),
-        "software": _read_installed_version(node),
+        **_read_installed_software(node),
         "files": _inspect_files(node, question),
         "devices": [path for path in question.get("devices", ()) if node.locate(path).exists()],
         "sizes": _collect_requested(question, "sizes", lambda path: _measure_file(node.locate(path))),
@@ -235,11 +235,16 @@ def _read_interface(node: Node, name: str, addresses: Iterable[Fact]) -> Fact:
     }
 
 
-def _read_installed_version(node: Node) -> str:
-    """Return the version of the picluster that is installed on the node, from its metadata (PEP 427), or an empty
-    string."""
+def _read_installed_software(node: Node) -> Fact:
+    """Return the version of the installed picluster (PEP 427), and of the Python for which it was installed. Both are empty
+    if there is none."""
     metadata_folders = sorted(node.locate("/opt/picluster/lib").glob("python3*/site-packages/picluster_toolkit-*.dist-info"))
-    return metadata_folders[-1].name[len("picluster_toolkit-") : -len(".dist-info")] if metadata_folders else ""
+    if not metadata_folders:
+        return {"software": "", "software_python": ""}
+    return {
+        "software": metadata_folders[-1].name[len("picluster_toolkit-") : -len(".dist-info")],
+        "software_python": metadata_folders[-1].parents[1].name[len("python") :],
+    }
 
 
 def _summarise_agent(status: Fact | None) -> Fact | None:

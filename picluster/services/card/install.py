@@ -15,7 +15,7 @@ from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect, Service
-from picluster.services.card.places import DROP_IN, UNIT
+from picluster.services.card.places import DROP_IN, LIBRARIES, UNIT
 
 TRIGGER = UNIT.replace(".service", ".path")
 DROP_IN_TEXT = f"[Service]\nExecStopPost=-{format_step(UnitStep.MAKE_ROOM)} %n\n"
@@ -38,11 +38,16 @@ class DamagedCard:
         return FactsQuery()
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        if paths := sorted(facts.damaged - {f"{IMAGES}/{service}" for service in self.without_image}):
+        excused = {f"{IMAGES}/{service}" for service in self.without_image}
+        if facts.python_change:  # the software of earlier releases cannot verify itself then, and counts as damaged
+            excused.add(LIBRARIES)
+        if paths := sorted(facts.damaged - excused):
             services = tuple(path.rpartition("/")[2] for path in paths if path.startswith(f"{IMAGES}/"))
             reason = f"has missing or corrupt files: {join_with_and(paths[:3])}{' and more' * (len(paths) > 3)}"
             meaning = "the card may be failing; see picluster docs card-problems"
             yield Change(self.part, "card", reason, (steps.DiscardDamage(services),), meaning=meaning)
+        elif facts.python_change:
+            yield Change(self.part, "card", f"needs a new check because {facts.python_change}", (steps.DiscardDamage(()),))
 
 
 def list_verification(context: NodeContext, damage: DamagedCard) -> Iterator[Effect]:

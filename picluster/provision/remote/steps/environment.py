@@ -106,6 +106,10 @@ def _create_empty_environment(directory: Path) -> Path:
     major, minor, micro = sys.version_info[:3]
     site = directory / "lib" / f"python{major}.{minor}" / "site-packages"
     site.mkdir(parents=True)
+    # Debian's Python reads this folder whatever its version, so the software survives an upgrade of the system.
+    any_version = directory / "lib" / "python3" / "dist-packages"
+    any_version.mkdir(parents=True)
+    (any_version / "environment.pth").write_text(f"../../{site.parent.name}/{site.name}\n", encoding="utf-8")
     (directory / "bin").mkdir()
     (directory / "bin" / "python3").symlink_to(python)
     (directory / "bin" / "python").symlink_to("python3")

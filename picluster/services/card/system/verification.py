@@ -23,12 +23,10 @@ from picluster.provision.remote.card.damage import REPORT, is_blank, is_environm
 from picluster.provision.remote.card.expected_files import list_expected_files
 from picluster.provision.remote.layers import STORE, list_layers_of, read_image_layers, read_image_records
 from picluster.provision.remote.node import Node
+from picluster.services.card.places import LIBRARIES, SOFTWARE
 from picluster.services.card.system.stored_layers import find_damaged_records, is_image_described, is_layer_whole
 from picluster.services.updates.items import is_container_file
 
-SOFTWARE = "/opt/picluster"
-LIBRARIES = f"{SOFTWARE}/lib"
-"""Stands for the software in the report. Whether to build that again, `up` decides by a look of its own."""
 SETTING = re.compile(r"/etc/(?!picluster|systemd/system/).*")
 """Matches what picluster has set in other programs, such as SSH, sudo or the journal. Services start without these files."""
 SECOND_LOOK_S = 1.0

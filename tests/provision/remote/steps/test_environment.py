@@ -59,6 +59,23 @@ def test_the_program_runs_in_it_and_finds_the_wheels(node: Pretended) -> None:
     assert list((place / SITE).rglob("app.*.pyc")), "whoever runs it may not write there"
 
 
+def test_it_still_runs_when_debian_gets_another_python(node: Pretended) -> None:
+    """The stand-in for the upgrade: the environment claims an earlier version than the system's Python has."""
+    python = Path("/usr/bin/python3")
+    if not python.exists() or not Path("/usr/lib/python3/dist-packages").is_dir():
+        pytest.skip("only Debian's Python reads dist-packages")
+    node.do(MakeEnvironment(PLACE, wheels(node), "App"))
+    place = node.at(PLACE)
+    built = (place / SITE).parent
+    built.rename(built.with_name("python3.9"))
+    for file in place.glob("lib/python3/dist-packages/*.pth"):
+        file.write_text(file.read_text().replace(built.name, "python3.9"))
+    (place / "bin/python3").unlink()
+    (place / "bin/python3").symlink_to(python)
+    (place / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = true\nversion = 3.9.2\n")
+    assert said(place, "App", "x") == f"app 42 ['x'] {place}"
+
+
 def test_nothing_in_it_names_the_place_where_it_was_built(node: Pretended) -> None:
     node.do(MakeEnvironment(PLACE, wheels(node), "App"))
     part = locate_build_directory(node.at(PLACE))
