@@ -6,7 +6,7 @@ from picluster.core.conditions.fitness import judge_fitness, list_doubts
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, RehearsalVerdict, judge_takeover_rehearsal
 from picluster.core.frozen import frozen_dataclass, replace
-from picluster.core.model.services import RunMode
+from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 
 LAST_MAJORITY = Reason(Code.LAST_MAJORITY)
@@ -98,13 +98,21 @@ def _find_hindrance(snapshot: ClusterSnapshot, floating: FloatingView, service: 
         node.name == successor and node.maintenance_s is not None for node in snapshot.nodes
     ):
         return Succession("", f"{successor} is in maintenance")
-    if judge_fitness(service, successor).allows_takeover:
+    if _would_answer(service, successor):
         copy_reasons = [reason for reason in service.running_reasons if reason.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)]
         return Succession("", describe_reasons(copy_reasons), tuple(copy_reasons)) if copy_reasons else None
-    other_candidates = [name for name in floating.candidates if name != floating.holder]
+    ready = [name for name in floating.successors if _would_answer(service, name)]
+    other_candidates = [name for name in floating.candidates if name not in (floating.holder, *ready)]
     texts = dict.fromkeys(_describe_unready_node(snapshot, floating, name, reports.get(name)) for name in other_candidates)
     reasons = dict.fromkeys(reason for name in other_candidates if name in reports for reason in reports[name].reasons)
     return Succession("", "; ".join(texts) or f"{floating.name} has no other candidate", tuple(reasons))
+
+
+def _would_answer(service: ServiceView, node: str) -> bool:
+    """A service that runs everywhere answers with an older version too. That is reported as a condition of its own."""
+    report = service.report_of(node)
+    is_running = service.run is RunMode.EVERYWHERE and report is not None and report.state is ServiceState.RUNNING
+    return is_running or judge_fitness(service, node).allows_takeover
 
 
 def _describe_unready_node(

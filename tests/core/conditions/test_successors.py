@@ -53,6 +53,8 @@ def stuck(**fields):
         "pi2 cannot run it": (pair(once(pi2=FULL)), "", "pi2: its card is full"),
         "it has failed there": (pair(once(pi2=FAILED)), "", "failed on pi2"),
         "pi2 has old files": (pair(once(pi2=(STOPPED, Code.OUTDATED))), "", "pi2 has missed an update"),
+        "pi2 runs it with old files": (pair(everywhere(pi2=(RUNNING, Code.OUTDATED))), "pi2", ""),
+        "a Pi that is ready is no reason": (cluster(everywhere(pi2=FULL)), "", "pi2: its card is full"),
         "pi2 does not report it": (pair(once(pi2=None)), "", "pi2 has not reported whether it can take over"),
         "one copy": (pair(once((RUNNING, Code.ONE_COPY))), "", "one copy of its data"),
         "pi2 is in maintenance": (pair(once(), pi2={"maintenance_s": 0}), "", "pi2 is in maintenance"),
