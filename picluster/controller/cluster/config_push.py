@@ -158,14 +158,6 @@ class ConfigPusher:
             )
         return outcomes
 
-    def disable_agent(self, node: Node) -> Outcome[None]:
-        """Stop and disable the node's agent, so that it does not vote any more."""
-
-        def stop_on_node(target: Node, shell: Shell) -> None:
-            stop_agent(shell, target.name, self._who, self.pool)
-
-        return self.pool.run_on_each([node], stop_on_node, DELIVERY_TIMEOUT_S, "stopping its agent")[node.name]
-
     def _push_to_node(self, state: _StateBeforePush, node: Node, shell: Shell) -> PushResult:
         """Runs in the node's thread."""
         if state.changes:
@@ -328,19 +320,6 @@ def _to_push_outcome(inspection: Outcome[_StateBeforePush]) -> Outcome[PushResul
         None if inspection.value is None else inspection.value.arrival,
         inspection.failure,
     )
-
-
-def stop_agent(shell: Shell, node: str, who: str, pool: NodePool) -> None:
-    """Stop and disable the node's agent, if one is installed. Runs in the node's thread.
-
-    `who` identifies this controller to the node, and `pool` only shows the progress.
-    """
-    facts = ask_facts(shell, Service(PART, UNIT).question)
-    unit = facts.units.get(UNIT)
-    if unit is None or unit.load == "not-found":
-        return
-    stop = Change(PART, "picluster", "must no longer vote", (steps.ChangeUnit(UNIT, enabled=False, state="stopped"),))
-    apply_steps(shell, node, label_steps([stop]), (), who, pool.prompts.emit)
 
 
 def _replace_reload_by_restart(change: Change) -> Change:

@@ -1,4 +1,4 @@
-"""The inventory for verbs that change nodes and not services: `recover`, `node` for a new card, and `up NAME`.
+"""The inventory for verbs that must not apply all of the owner's edits, such as `recover`, `node` and `up NAME`.
 
 The owner's file may be an old copy, or have edits that nobody has seen in a plan. So these verbs take the nodes, the votes
 and the logins from that file, and all that is about services from the Pis.
@@ -20,6 +20,8 @@ from picluster.sites.settings import Sites
 
 SERVICE_TABLES = ("addresses", "services", "volumes", "backup", "sites", "certificates")
 """The top-level tables of an inventory that are about services."""
+WAITING_TABLES = (*SERVICE_TABLES, "network", "failover", "system", "http")
+"""All but those about the nodes, their votes and their logins."""
 WITH_EDITS_ADVICE = "Use the computer with the newest inventory, or add --with-edits to install this one"
 
 
@@ -33,6 +35,8 @@ class InstalledServices:
     """The sections in which the file differs, such as `services.notes`."""
     edited: frozenset[KeyPath] = frozenset()
     """Sections that come from the owner's file nevertheless."""
+    tables: tuple[str, ...] = SERVICE_TABLES
+    """The top-level tables that come from the Pis."""
 
     def merge_into(self, inventory: Inventory, content: bytes) -> tuple[Inventory, bytes]:
         """Return the owner's inventory with its services replaced by those that the Pis run, both parsed and as the text for
@@ -61,14 +65,21 @@ class InstalledServices:
 
     def _merge_tables(self, from_owner: Table, on_nodes: Table) -> Table:
         """Return the owner's tables, with the sections about services taken from the nodes unless they are in `edited`."""
-        tables = {kind: table for kind, table in from_owner.items() if kind not in SERVICE_TABLES}
-        for kind in SERVICE_TABLES:
+        tables = {kind: table for kind, table in from_owner.items() if kind not in self.tables}
+        for kind in self.tables:
             edited = {name: keys for name, keys in from_owner.get(kind, {}).items() if (kind, name) in self.edited}
             entries = {**on_nodes.get(kind, {}), **edited}
             entries = {name: keys for name, keys in entries.items() if name in edited or (kind, name) not in self.edited}
             if entries or on_nodes.get(kind) == {}:
                 tables[kind] = entries
+        for name, keys in tables.get("addresses", {}).items():
+            tables["addresses"][name] = _drop_removed_nodes(keys, {*on_nodes.get("nodes", ())} - {*tables.get("nodes", ())})
         return tables
+
+    def list_waiting_sections(self) -> list[str]:
+        """Return the headings of the sections whose edits are not installed."""
+        edited = {".".join(map(str, path)) for path in self.edited}
+        return [f"[{name}]" for name in self.differences if name not in edited]
 
     @property
     def notices(self) -> tuple[str, ...]:
@@ -79,11 +90,23 @@ class InstalledServices:
         return (f"This inventory differs from the one on the Pis in {headings}. To apply it, run picluster up.",)
 
 
-def find_installed_services(nodes: Iterable[Holdings], content: bytes) -> InstalledServices:
+def _drop_removed_nodes(address: Table, removed: Collection[str]) -> Table:
+    """Return the keys of an address without these nodes among its candidates and priorities."""
+    keys = dict(address)
+    if "candidates" in keys:
+        keys["candidates"] = [name for name in keys["candidates"] if name not in removed]
+    if "priorities" in keys:
+        keys["priorities"] = {name: priority for name, priority in keys["priorities"].items() if name not in removed}
+    return keys
+
+
+def find_installed_services(
+    nodes: Iterable[Holdings], content: bytes, tables: tuple[str, ...] = SERVICE_TABLES
+) -> InstalledServices:
     """Return the services of the node that got its inventory last, or an empty value if they equal the owner's or no node
     has an inventory. After an undone update, the version that still runs counts.
 
-    `content` is the owner's inventory, as nodes would get it.
+    `content` is the owner's inventory, as nodes would get it. Only the `tables` are compared.
     """
     newest = max(
         (holdings for holdings in nodes if holdings.inventory), key=lambda holdings: holdings.installed_s, default=None
@@ -91,12 +114,12 @@ def find_installed_services(nodes: Iterable[Holdings], content: bytes) -> Instal
     if newest is None:
         return InstalledServices()
     running = _read_running_inventory(newest)
-    owner_sections = _extract_service_sections(StoredInventory.read(content.decode(errors="replace")).tables)
-    node_sections = _extract_service_sections(StoredInventory.read(running).tables)
+    owner_sections = _extract_service_sections(StoredInventory.read(content.decode(errors="replace")).tables, tables)
+    node_sections = _extract_service_sections(StoredInventory.read(running).tables, tables)
     differences = tuple(
         name for name in {**owner_sections, **node_sections} if owner_sections.get(name) != node_sections.get(name)
     )
-    return InstalledServices(running, differences) if differences else InstalledServices()
+    return InstalledServices(running, differences, tables=tables) if differences else InstalledServices()
 
 
 def find_services_without_layers(nodes: Iterable[Holdings], inventory: Inventory, content: bytes) -> InstalledServices:
@@ -161,10 +184,10 @@ def _read_running_inventory(holdings: Holdings) -> str:
     return running.to_text() if running != installed and read_installed(running.to_text()) else holdings.text
 
 
-def _extract_service_sections(tables: Table) -> dict[str, object]:
-    """Return the sections about services by their headings."""
+def _extract_service_sections(tables: Table, kinds: Iterable[str]) -> dict[str, object]:
+    """Return the sections of these kinds by their headings."""
     sections: dict[str, object] = {}
-    for kind in (kind for kind in SERVICE_TABLES if kind in tables):
+    for kind in (kind for kind in kinds if kind in tables):
         if kind in SERVICE_TABLES[:3]:
             sections |= {f"{kind}.{name}": keys for name, keys in tables[kind].items()}
         else:

@@ -104,6 +104,7 @@ class Membership:
         # address.
         advice = "Bring these nodes back online, then run this again. If they are permanently lost: picluster recover"
         self._require_majorities(electorates, f"Nothing was changed. {advice}")
+        self.installed.merge_into(*load_for_nodes(text, self._source))
         self._write(text)
         self.edition = after
         self._push_inventory(f"applying epoch {after.configuration.epoch}")
@@ -190,12 +191,16 @@ class Membership:
         return node
 
     def require_removable(self, name: str) -> None:
-        """Raise InventoryError if the inventory needs the node, such as for an app's data. This changes nothing."""
+        """Raise PiclusterError if the inventory, or that of the Pis, needs the node, such as for an app's data."""
         text = self.edition.text
         configuration = self.edition.configuration
         if configuration.tie_breaker and name in configuration.voters:
             text = remove_tie_breaker(text, self._source)
-        remove_node_from_inventory(text, self._source, name)
+        self.installed.merge_into(*load_for_nodes(remove_node_from_inventory(text, self._source, name), self._source))
+
+    def is_running(self, name: str) -> bool:
+        """Tell whether the node's agent ran with the file after the last push."""
+        return name in self._up_to_date
 
     def _remove_tie_breaker(self) -> None:
         """Remove the gateway's vote, if it has one, in an epoch of its own."""

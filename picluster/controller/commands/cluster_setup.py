@@ -58,13 +58,18 @@ def set_up_cluster(path: Path, settings: UpSettings, connector: NodeConnector | 
 
 def _run_without_moves(session: Session, up_run: UpRun, settings: UpSettings) -> int:
     up_round = up_run.plan_and_apply(settings.limit)
-    if (report := up_round.report) is None:
+    if up_round.report is None:
         return 0
-    if list_returning_nodes(up_round.plan):
-        from picluster.controller.old_addresses.commands import after_moves  # noqa: PLC0415  most runs have none
+    return up_run.print_result(up_round.plan, finish_address_returns(session, up_run, up_round.plan, up_round.report))
 
-        report = after_moves.finish_returns(session, up_run, up_round.plan, report)
-    return up_run.print_result(up_round.plan, report)
+
+def finish_address_returns(session: Session, up_run: UpRun, plan: Plan, report: Report) -> Report:
+    """Have each node take its old address back that the applied plan has prepared for that, and return the new report."""
+    if not list_returning_nodes(plan):
+        return report
+    from picluster.controller.old_addresses.commands import after_moves  # noqa: PLC0415  most runs have none
+
+    return after_moves.finish_returns(session, up_run, plan, report)
 
 
 def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: dict[str, str]) -> int:

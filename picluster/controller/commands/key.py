@@ -20,6 +20,7 @@ from pathlib import Path
 
 from picluster.agent.configuration import read_keyring
 from picluster.controller.cluster.key_file import STEPS, apply_rotation_step
+from picluster.controller.commands.set_up_options import WheelsOption
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.options import Options, YesOption, option, word
 from picluster.core.system.files import create_file, replace_file_without_backup
@@ -38,7 +39,7 @@ class FileOptions(Options):
     )
 
 
-class RotateOptions(InventoryWord, YesOption):
+class RotateOptions(InventoryWord, WheelsOption, YesOption):
     pass
 
 
@@ -80,13 +81,14 @@ def rotate_key_file(path: Path, step: str) -> None:
 def run_rotate(options: RotateOptions) -> int:
     """Ask for confirmation, replace the cluster key on all nodes in three steps, and return the exit code.
 
-    The key file in the secrets is rewritten, and backups get the new one. An interrupted rotation is continued. The code is
-    0 even if the user declines; a node that misses a step raises ProvisionError.
+    The key file in the secrets is rewritten, and the final plan gives backups the new one. An interrupted rotation is
+    continued. The code is 0 even if the user declines; a node that misses a step raises ProvisionError.
     """
     # SSH is loaded only here: making a key does not need it.
+    from picluster.controller.cluster.commands import final_plan  # noqa: PLC0415
     from picluster.controller.cluster.config_push import ConfigPusher  # noqa: PLC0415
     from picluster.controller.cluster.key_rotation import KeyFile, KeyRotation  # noqa: PLC0415
-    from picluster.controller.commands.up_run import UpRun, UpSettings  # noqa: PLC0415
+    from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415
     from picluster.controller.plan.commands.local_copy import guard_push  # noqa: PLC0415
     from picluster.core.console.dialogue import confirm, show_message  # noqa: PLC0415
     from picluster.provision.commands.console import choose_watcher  # noqa: PLC0415
@@ -94,7 +96,7 @@ def run_rotate(options: RotateOptions) -> int:
     from picluster.provision.secrets import open_secrets  # noqa: PLC0415
 
     path = find_inventory(options.inventory)
-    inventory, text = read_for_nodes(path)
+    inventory = read_for_nodes(path)[0]
     secrets = open_secrets(path)
     file = secrets.cluster_key_path
     with lock_cluster(path, "key rotate"), open_session(path, inventory, choose_watcher(inventory.nodes)) as session:
@@ -108,13 +110,15 @@ def run_rotate(options: RotateOptions) -> int:
 
         take_step = partial(rotate_key_file, file)
         pusher = ConfigPusher(session.pool, identify_controller(), guard=partial(guard_push, session))
-        KeyRotation(inventory, text, KeyFile(secrets.read_cluster_key, take_step), pusher).run(show_below_progress)
-        up_run = UpRun(session, UpSettings(json=True, only=("agent",)))
-        for failure in up_run.renew_daemons(inventory.node_names) if inventory.backup else ():
-            show_below_progress(f"! {failure}")
+        installed = final_plan.find_applied_settings(session, final_plan.fetch_set_up_nodes(session))
+        KeyRotation(*installed.merge_into(*read_for_nodes(path)), KeyFile(secrets.read_cluster_key, take_step), pusher).run(
+            show_below_progress
+        )
+        settings = UpSettings(yes=options.yes, wheels=options.wheels, installed=installed)
+        report = final_plan.apply_final_plan(session, settings)
     [key_id] = read_keyring(file).ids
     print(f"{file}: key {key_id.hex()} is in use, and no other is accepted")
-    return 0
+    return 0 if final_plan.is_complete(report) else 1
 
 
 COMMAND = CommandGroup(

@@ -10,13 +10,14 @@ from functools import partial
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.backup.commands.over_ssh import relist_backups
+from picluster.controller.cluster.commands.final_plan import apply_final_plan, fetch_set_up_nodes, find_applied_settings
 from picluster.controller.cluster.config_push import ConfigPusher
-from picluster.controller.cluster.installed_inventory import find_installed_services
 from picluster.controller.cluster.membership import Membership
-from picluster.controller.commands.up_run import UpRun, UpSettings
-from picluster.controller.edits.guard import ANSWER_S
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.cluster.retirement import SLURM_CONTROLLER, ForgetInSlurm, stop_everything
+from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.plan.commands.local_copy import guard_push
+from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import STEPS_S
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
@@ -29,10 +30,11 @@ from picluster.errors import AccessError, ControlError, ProvisionError
 from picluster.inventory.files import read_document, read_for_nodes
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, identify_controller, open_session
-from picluster.provision.nodes.calls import send
-from picluster.provision.nodes.node_client import StepCounts, undo_provisioning
+from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.node_client import undo_provisioning
 from picluster.provision.nodes.root_access import require_root
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.software.unit_files import read_unit_files
 
 
 @dataclass
@@ -41,29 +43,30 @@ class MembershipEditor:
 
     session: Session
     members: Membership
-    dispatch: ConfigPusher
+    with_edits: bool = False
 
-    def keep_installed_services(self, name: str, *, with_edits: bool) -> bool:
-        """Arrange that a node which the Pis know gets the services that they run, and not those of the owner's file, unless
-        `with_edits` is set. Return whether the node may have had a card before.
+    def keep_applied_settings(self, name: str, *, with_edits: bool) -> bool:
+        """Arrange that the owner's edits wait, unless `with_edits` is set. Return whether the node may have had a card.
 
-        The nodes are asked, and differences from the owner's file are printed. The result is False if the owner's file lacks
-        the node, and else True if a node's inventory has it or no answering node is set up.
+        That is not so if the owner's file lacks the node, or if the Pis are set up and do not know it.
         """
-        session = self.session
-        if session.inventory.node(name) is None:
-            return False
-        outcomes = session.pool.run_on_each(
-            session.inventory.nodes, lambda _node, shell: send(shell, GetHoldings()), ANSWER_S, quietly=True
-        )
-        set_up_nodes = [outcome.value for outcome in outcomes.values() if outcome.value and outcome.value.inventory]
-        is_known = any(holdings.inventory and holdings.inventory.node(name) for holdings in set_up_nodes)
-        if is_known and not with_edits:
-            self.members.installed = find_installed_services(set_up_nodes, read_for_nodes(session.path)[1])
-            session.watcher.clear_display()
-            for line in self.members.installed.notices:
-                show_message(line)
-        return is_known or not set_up_nodes
+        nodes = fetch_set_up_nodes(self.session)
+        self.with_edits = with_edits
+        if not with_edits:
+            self.members.installed = find_applied_settings(self.session, nodes)
+        is_known = not nodes or any(holdings.inventory and holdings.inventory.node(name) for holdings in nodes)
+        return is_known and self.session.inventory.node(name) is not None
+
+    def apply_plan(self, settings: UpSettings, *, is_second: bool = False) -> Report | None:
+        """Bring all nodes up to date with the change of members. Returns None if the user declines."""
+        settings = replace(settings, installed=self.members.installed)
+        return apply_final_plan(self.session, settings, with_edits=self.with_edits, is_second=is_second)
+
+    def relist_backups(self, report: Report) -> None:
+        """Correct the nodes' records of backups, since a new card knows of none."""
+        inventory = self.members.installed.merge_into(*read_for_nodes(self.session.path))[0]
+        if inventory.backup:
+            relist_backups(self.session.path, inventory, [node.node for node in report.nodes if node not in report.failed])
 
     def warn_of_missing_data(self) -> None:
         """Print a warning for each service that lacks its data, and needs `picluster recover`."""
@@ -100,25 +103,36 @@ class MembershipEditor:
         return True
 
     def stop_or_uninstall(self, node: Node, *, clean: bool) -> None:
-        """Stop the node's agent, so that it does not vote any more. With `clean`, uninstall picluster there. Raises
-        ProvisionError."""
+        """Stop all that the node runs for the cluster, so that it neither votes nor serves. With `clean`, uninstall
+        picluster there. Raises ProvisionError."""
         pool = self.session.pool
 
-        def uninstall(target: Node, shell: Shell) -> StepCounts:
-            return undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
+        def retire(target: Node, shell: Shell) -> None:
+            stop_everything(shell, target.name, tuple(read_unit_files()), identify_controller(), pool)
+            if clean:
+                undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
 
-        outcome = (
-            pool.run_on_each([node], uninstall, STEPS_S, "uninstalling")[node.name]
-            if clean
-            else self.dispatch.disable_agent(node)
-        )
-        failure = outcome.failure
+        failure = pool.run_on_each([node], retire, STEPS_S, "uninstalling" if clean else "stopping")[node.name].failure
         if failure is not None:
             raise ProvisionError(f"{node.name}: {failure}\nIt is still in the inventory; run this again")
         self.members.count_as_silent(node.name)
 
+    def forget_in_slurm(self, name: str) -> bool:
+        """Delete the stopped node from Slurm, if the cluster has that. Print a failure, and return whether all is done."""
+        inventory = self.members.installed.merge_into(*read_for_nodes(self.session.path))[0]
+        controllers = [service for service in inventory.services if service.unit == SLURM_CONTROLLER]
+        failures = []
+        for node in (node for service in controllers for node in inventory.candidates(service) if node.name != name):
+            if (outcome := send_quietly(self.session.pool, [node], ForgetInSlurm(name))[node.name]).ok:
+                return True
+            failures.append(outcome.failure)
+        if failures:
+            self.session.watcher.clear_display()
+            show_message(f"✗ Slurm still lists {name}: {failures[0]}\n  Run on a Pi: sudo scontrol delete nodename={name}")
+        return not failures
+
     def ensure_stopped(self, node: Node) -> None:
-        """Stop the node's agent, or check that no peer hears an unreachable one, and wait until the leases that it granted
+        """Stop the node, or check that no peer hears an unreachable one, and wait until the leases that it granted
         have ended. Raises ProvisionError."""
         if self.hand_over(node):
             self.stop_or_uninstall(node, clean=False)
@@ -134,18 +148,6 @@ class MembershipEditor:
                 raise ProvisionError(f"{heard}. Two nodes with the same name would vote twice: turn it off first")
             self.members.count_as_silent(node.name)
         self.members.wait_for_lease_expiry(LONGEST_LEASE_MS)
-
-    def renew_daemons(self) -> bool:
-        """Update the replicators and backups on the reached nodes after a change of the members. Print the failures, and
-        return whether there were any."""
-        names = [name for name in self.members.edition.inventory.node_names if name not in self.members.missed]
-        failures = UpRun(
-            self.session, UpSettings(json=True, only=("agent",), installed=self.members.installed)
-        ).renew_daemons(names)
-        self.session.watcher.clear_display()
-        for failure in failures:
-            show_message(f"✗ {failure}")
-        return bool(failures)
 
     def report_missed_nodes(self, expected: str = "") -> bool:
         """Report nodes that do not run with the present inventory, except the `expected` one; returns whether there are
@@ -177,5 +179,4 @@ def open_membership_editor(inventory_path: Path, newcomer: str = "") -> Iterator
         yield MembershipEditor(
             session,
             Membership(read_document(inventory_path).text, str(inventory_path), key, dispatch, write_inventory),
-            dispatch,
         )

@@ -5,9 +5,10 @@
     picluster node remove pi3 --reset                  take it out of the cluster and uninstall picluster there
     picluster node replace pi2                         stop it, write a new card, and set up the new pi2
 
-It edits the inventory and keeps its comments. After an interruption, run it again. See docs/guides/nodes.md.
+It edits the inventory, keeps its comments, and updates all nodes. Your other edits wait for `picluster up`.
+After an interruption, run it again. See docs/guides/nodes.md.
 
-Exit code 0: done; 1: done, but some nodes were unreachable or the new one is unhealthy; 2: not done.
+Exit code 0: done; 1: done, but a node is not up to date or the new one is unhealthy; 2: not done.
 """
 
 from __future__ import annotations
@@ -20,24 +21,27 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import explain_majority_loss
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
 from picluster.cards.commands.replacement_card import write_replacement_card
-from picluster.controller.cluster.installed_inventory import InstalledServices
-from picluster.controller.commands.cluster_setup import set_up_cluster
+from picluster.controller.cluster.commands.final_plan import is_complete
+from picluster.controller.commands.cluster_setup import open_probing_pool
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.commands.set_up_options import WheelsOption, parse_wait
-from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.commands.up_run import UpSettings
+from picluster.controller.plan.report import Report
+from picluster.controller.plan.wait_for_nodes import NodeArrivals, mark_all_as_missing
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message
 from picluster.core.console.options import Completion, YesOption, flag, option, word
 from picluster.core.model.inventory import Node, Role
 from picluster.core.system.files import create_file
+from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.toml.editor import Setting
 from picluster.provision.commands.forget_host import remove_known_host_key
-from picluster.provision.commands.ssh_session import lock_cluster
+from picluster.provision.commands.ssh_session import Session, lock_cluster
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.services.old_addresses.ports import find_given_up_address
@@ -47,7 +51,7 @@ FIRST_BOOT_S = 1_800.0
 
 
 class InstallOptions(InventoryWord, WheelsOption, YesOption):
-    with_edits: bool = flag("--with-edits", help="also apply the inventory's pending edits to services")
+    with_edits: bool = flag("--with-edits", help="also apply the edits that wait for `picluster up`")
 
 
 class AddOptions(InstallOptions):
@@ -58,7 +62,7 @@ class AddOptions(InstallOptions):
     witness: bool = flag("--witness", help="add the node as a witness, which votes but never holds an address")
 
 
-class RemoveOptions(InventoryWord, OwnMachineOption, YesOption):
+class RemoveOptions(InstallOptions, OwnMachineOption):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi3")
     reset: bool = flag("--reset", help="also uninstall picluster from the node")
     gone: bool = flag("--gone", help="the node is permanently off; remove it without waiting for it")
@@ -79,30 +83,27 @@ def run_add(options: AddOptions) -> int:
     """Ask for confirmation, add the node to the cluster, and return the exit code."""
     path = find_inventory(options.inventory)
     with lock_cluster(path, "node add"):
-        if not confirm(f"Add {options.node} to {path}?", yes=options.yes):
+        if not confirm(describe_addition(path, options.node, voter=options.voter), yes=options.yes):
             show_message(NOTHING_DONE)
             return 0
-        up_settings = UpSettings(yes=options.yes, limit=(options.node,), wheels=options.wheels)
-        settings = build_node_settings(options.address, options.user, witness=options.witness)
-        return add_node(path, up_settings, settings, voter=options.voter, with_edits=options.with_edits)
+        return add_node(path, options)
 
 
 def run_remove(options: RemoveOptions) -> int:
     """Remove the node from the cluster while the inventory is locked, and return the exit code."""
     path = find_inventory(options.inventory)
     with lock_cluster(path, "node remove"):
-        return remove_node(path, options.node, options.own_machine, reset=options.reset, gone=options.gone, yes=options.yes)
+        return remove_node(path, options)
 
 
 def run_replace(options: ReplaceOptions) -> int:
-    """Stop the old board, write the new card, wait for the Pi, and add it."""
+    """Stop the old board, write the new card, wait for the Pi, and set it up."""
     path = find_inventory(options.inventory)
     name = options.node
     with lock_cluster(path, "node replace"):
-        retired = retire_board(path, name, with_edits=options.with_edits, force=options.force, yes=options.yes)
-    if retired is None:
+        code = retire_board(path, name, with_edits=options.with_edits, force=options.force, yes=options.yes)
+    if code is None:
         return 0
-    code, installed = retired
     show_message(f"  if you stop here, resume with: picluster image flash {name}, then: picluster node add {name}")
     if not options.wait_s:
         if options.yes or not ask_yes_or_no(f"Write the new card of {name} now?"):
@@ -110,41 +111,52 @@ def run_replace(options: ReplaceOptions) -> int:
         if not write_replacement_card(path, name):
             return 1
     show_message(f"Insert the new card into {name} and turn it on.")
-    up_settings = UpSettings(yes=True, limit=(name,), wheels=options.wheels)
-    set_up_cluster(path, replace(up_settings, wait_s=options.wait_s or FIRST_BOOT_S, installed=installed, expects_data=True))
-    with lock_cluster(path, "node replace"):
-        return add_node(path, up_settings, {}, voter=False, with_edits=options.with_edits)
+    with lock_cluster(path, "node replace"), open_membership_editor(path) as editor:
+        wait_for_first_boot(editor.session, editor.members.require_node(name), options.wait_s or FIRST_BOOT_S)
+        editor.keep_applied_settings(name, with_edits=options.with_edits)
+        report = editor.apply_plan(UpSettings(yes=options.yes, wheels=options.wheels, expects_data=True))
+        return judge_newcomer(path, name, report) or conclude_set_up(editor, report)
 
 
 # ── add ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def add_node(path: Path, up_settings: UpSettings, settings: Mapping[str, Setting], *, voter: bool, with_edits: bool) -> int:
-    """Add a node to the inventory, set it up, give it a vote if `voter` is set, and return the exit code.
+def describe_addition(path: Path, name: str, *, voter: bool) -> str:
+    """Return the question that `node add` asks first."""
+    inventory = read_for_nodes(path)[0]
+    if inventory.node(name) is None:
+        return f"Add {name} to {path}{' and give it a vote' * voter}?"
+    action = "Give it a vote" if voter and name not in inventory.configuration.voters else "Set it up"
+    return f"{name} is already in {path}. {action}?"
 
-    The node is the only one in `up_settings.limit`. A node that the Pis know already gets the services that they run; with
-    `with_edits`, it gets those of the inventory at `path` instead.
-    """
-    [name] = up_settings.limit
+
+def add_node(path: Path, options: AddOptions) -> int:
+    """Add a node to the inventory, update all nodes, give it a vote if that is asked for, and return the exit code."""
+    name = options.node
+    settings = build_node_settings(options.address, options.user, witness=options.witness)
     with open_membership_editor(path, newcomer=name) as editor:
-        is_known = editor.keep_installed_services(name, with_edits=with_edits)
+        is_known = editor.keep_applied_settings(name, with_edits=options.with_edits)
+        up_settings = UpSettings(yes=options.yes, wheels=options.wheels, expects_data=is_known)
         editor.members.finish_interrupted_step()
         warn_of_ignored_settings(editor, path, name, settings)
         editor.members.add_node(name, settings)
-        missed = editor.report_missed_nodes(name)
         make_host_key(path, name)
-        if code := set_up_node(editor, name, replace(up_settings, expects_data=is_known)):
-            vote = " It does not vote yet." if voter else ""
-            show_message(f"{name} is in {path} but is not set up.{vote} Run this again when it is reachable")
-            return code
-        if voter and settings.get("role") != Role.WITNESS.value:
+        gets_vote = options.voter and name not in editor.members.edition.configuration.voters
+        # A voter without an agent would count against the majority.
+        is_set_up_first = gets_vote and not editor.members.is_running(name)
+        if is_set_up_first:
+            if code := judge_newcomer(path, name, editor.apply_plan(up_settings), awaits_vote=True):
+                return code
             editor.members.finish_interrupted_step()
+            up_settings = replace(up_settings, yes=True)
+        if gets_vote:
             editor.members.give_vote(name)
-            missed = editor.report_missed_nodes()
-        missed |= editor.renew_daemons()
-        editor.warn_of_missing_data()
+        report = editor.apply_plan(up_settings, is_second=is_set_up_first)
+        if gets_vote:
+            show_message(f"✓ {name} now votes. The voters are {join_with_and(editor.members.edition.configuration.voters)}")
+        code = judge_newcomer(path, name, report) or conclude_set_up(editor, report)
     warn_of_even_voters(path)
-    return 1 if missed else 0
+    return code
 
 
 def warn_of_ignored_settings(editor: MembershipEditor, path: Path, name: str, settings: Mapping[str, Setting]) -> None:
@@ -170,30 +182,38 @@ def build_node_settings(address: str | None, user: str | None, *, witness: bool)
     return {key: value for key, value in settings.items() if value is not None}
 
 
-def set_up_node(editor: MembershipEditor, name: str, up_settings: UpSettings) -> int:
-    """Run `up` for one node. Return its exit code, or 0 if only other nodes have problems."""
-    up_run = UpRun(editor.session, replace(up_settings, installed=editor.members.installed))
-    up_round = up_run.plan_and_apply([name])
-    if up_round.report is None:
+def judge_newcomer(path: Path, name: str, report: Report | None, *, awaits_vote: bool = False) -> int:
+    """Return 0 if the plan has set the node up and the others hear it. Otherwise say so, and return the exit code."""
+    if report is None:
+        return 1
+    has_failed = any(node.node == name for node in report.failed)
+    if not has_failed and report.standing is not None and name not in report.standing.unheard:
         return 0
-    code = up_run.print_result(up_round.plan, up_round.report)
-    health = up_round.report.standing
-    return code if up_round.report.failed or health is None or name in health.unheard else 0
+    vote = " It does not vote yet." * awaits_vote
+    command = f"picluster node add {name}{' --voter' * awaits_vote}"
+    show_message(f"{name} is in {path} but is not set up.{vote} When it is reachable, run: {command}")
+    return 2 if has_failed else 1
+
+
+def conclude_set_up(editor: MembershipEditor, report: Report | None) -> int:
+    """Say which data a new card lacks, and return the exit code."""
+    if report is not None:
+        editor.relist_backups(report)
+    editor.warn_of_missing_data()
+    return 0 if is_complete(report) else 1
 
 
 # ── remove ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, gone: bool, yes: bool) -> int:
-    """Ask for confirmation, move the node's addresses away, revoke its vote, stop its agent, and delete it from the
-    inventory.
-
-    `reset` also uninstalls picluster there, and `gone` means that the node is off for good. Returns the exit code. `yes`
-    skips the confirmation. To reset the machine that runs this command, its node name must also be typed, or given as
-    `own_machine`.
-    """
+def remove_node(path: Path, options: RemoveOptions) -> int:
+    """Ask for confirmation, move the node's addresses away, revoke its vote, stop all that it runs, delete it from the
+    inventory, and update the other nodes. Returns the exit code."""
+    name = options.node
+    reset = options.reset
     with open_membership_editor(path) as editor:
-        if gone:
+        editor.keep_applied_settings(name, with_edits=options.with_edits)
+        if options.gone:
             editor.members.count_as_silent(name)
         editor.members.finish_interrupted_step()
         node = editor.members.require_node(name)
@@ -204,37 +224,40 @@ def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, 
                 f"{name}'s former address {floating.address} now floats. Undo that first ({undo}), or omit --reset"
             )
         editor.session.watcher.clear_display()
-        is_agreed = confirm(f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}?", yes=yes)
-        if not is_agreed or (reset and not confirm_own_machine(editor.session.inventory, [name], own_machine, "clean")):
+        is_agreed = confirm(f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}?", yes=options.yes)
+        if not is_agreed or (
+            reset and not confirm_own_machine(editor.session.inventory, [name], options.own_machine, "clean")
+        ):
             show_message(NOTHING_DONE)
             return 0
-        is_reached = not gone and editor.hand_over(node)
+        is_reached = not options.gone and editor.hand_over(node)
         editor.members.revoke_vote(name)
         if is_reached:
             editor.stop_or_uninstall(node, clean=reset)
+        is_forgotten = editor.forget_in_slurm(name)
         editor.members.remove_node(name)
-        missed = editor.report_missed_nodes(name) | editor.renew_daemons()
-    forget_host_key(path, name)
-    if not is_reached:
+        forget_host_key(path, name)
+        report = editor.apply_plan(UpSettings(yes=options.yes, wheels=options.wheels))
+    if is_reached:
+        show_message(f"✓ {name} was removed, and runs nothing of the cluster any more. Its data is still on it")
+    else:
         show_message(
-            f"{name} was unreachable, so nothing on it was changed; keep it turned off, or its agent will run again"
+            f"{name} was unreachable, so nothing on it was changed; keep it turned off, or its services will run again"
         )
     warn_of_even_voters(path)
-    return 1 if missed or (reset and not is_reached) else 0
+    return 0 if is_complete(report) and is_forgotten and (is_reached or not reset) else 1
 
 
 # ── replace ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: bool) -> tuple[int, InstalledServices] | None:
+def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: bool) -> int | None:
     """Ask for confirmation, stop the node, forget its board, and make a new host key for its replacement.
 
-    Returns the exit code and the services for the new card, or None if the user declines. The services are those that the
-    Pis run, or with `with_edits` those of the inventory at `path`. `force` skips the check that a majority remains without
-    the node, and `yes` skips the confirmation.
+    Returns the exit code, or None if the user declines. `force` skips the check that a majority remains without the node.
     """
     with open_membership_editor(path) as editor:
-        editor.keep_installed_services(name, with_edits=with_edits)
+        editor.keep_applied_settings(name, with_edits=with_edits)
         editor.members.finish_interrupted_step()
         node = editor.members.require_node(name)
         editor.session.watcher.clear_display()
@@ -251,7 +274,16 @@ def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: b
     make_host_key(path, name)
     show_message(f"a new board can now join as {name}; do not boot the old board from its old card again")
     show_message(f"  its new host key, for the card: {key_path}")
-    return 1 if missed else 0, editor.members.installed
+    return 1 if missed else 0
+
+
+def wait_for_first_boot(session: Session, node: Node, timeout_s: float) -> None:
+    """Wait until the node has booted. Raises PiclusterError if it has not in time."""
+    missing = mark_all_as_missing([node])
+    with open_probing_pool(session) as pool:
+        if not any(NodeArrivals(pool, [node], missing, session.watcher).wait_for_nodes(timeout_s)):
+            fix = f"When it is on, run: picluster node add {node.name}"
+            raise PiclusterError(f"{node.name} has not appeared in time: {missing[node.name]}. {fix}")
 
 
 def require_majority_without(editor: MembershipEditor, node: Node) -> None:

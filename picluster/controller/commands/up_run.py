@@ -11,9 +11,9 @@ from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import confirm_own_machine
-from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
+from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import (
     InstalledServices,
     find_installed_services_except,
@@ -59,7 +59,7 @@ from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.software.agent_wheels import collect_agent_wheels
-from picluster.provision.steps import Blob, MakeEnvironment
+from picluster.provision.steps import Blob
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.system.image_registry import layer_directory
@@ -153,6 +153,8 @@ class UpSettings:
     """Whether an update that fails is taken back."""
     installed: InstalledServices = field(default_factory=InstalledServices)
     """The services to install, if they are not those of the file."""
+    installed_files: InstalledFiles = field(default_factory=InstalledFiles)
+    """The files and images to install, if they are not those of the inventory's folder."""
     keeps_versions: bool = False
     """Whether updates of installed services are left to `up`."""
     lost: frozenset[str] = frozenset()
@@ -186,6 +188,7 @@ class UpRun:
         self._expects_data = self._settings.expects_data or (session.path.with_suffix(".secrets") / HAD_DATA).exists()
         self._images = open_container_images(session.path, self._show_message)
         self._images.holders = NodeImages(session.pool, session.inventory, layer_directory())
+        self._images.kept = settings.installed_files.images
         self._erasure = DiskErasureConsent(session.path, settings.erase, yes=settings.yes)
         self.architectures: dict[str, str] = {}
         """The processor architecture of each node, known after a round."""
@@ -335,31 +338,6 @@ class UpRun:
         self._session.watcher.clear_display()
         return failures
 
-    def renew_daemons(self, names: Sequence[str]) -> list[str]:
-        """Update the replicators and backups on these nodes after a change of nodes, voters or keys. Return the failures.
-
-        Replicators go to new voters, and backups get the new host keys and the new archive of this controller's files. Other
-        software is left to `up`. Nothing is done if no service has volumes. A node that has a problem or needs new software
-        is skipped with a warning, and is no failure.
-        """
-        inventory, content = self._read_inventory()
-        if not names or not any(service.volumes for service in inventory.services):
-            return []
-        up = self._create_provisioner(inventory, content)
-        survey = up.survey(select_nodes(inventory, names), self._settings.only)
-        applicable = [
-            plan
-            for plan in survey.plan.nodes
-            if not (plan.problem or any(isinstance(step, MakeEnvironment) for step in plan.steps))
-        ]
-        if skipped := [plan.node for plan in survey.plan.nodes if plan not in applicable]:
-            self._session.watcher.clear_display()
-            show_message(f"! copies and backups on {summarize_node_names(skipped)} will be updated by the next picluster up")
-        failed = up.apply(replace(survey, plan=Plan(tuple(applicable)))).failed if applicable else ()
-        self._session.watcher.clear_display()
-        relist_backups(self._session.path, inventory, [plan.node for plan in applicable])
-        return [f"{node.node} needs picluster up: {node.text}" for node in failed]
-
     def _fetch_installed_except_named(self) -> InstalledServices:
         """Ask the nodes for the services that they run, and return these with only the named apps taken from the owner's
         file.
@@ -449,7 +427,7 @@ class UpRun:
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
         refuse_second_backup_password(self._session, inventory)
         material = self._prepare_material(inventory, content)
-        planner = NodePlanner(inventory, material, self._fetch_wheels, images)
+        planner = NodePlanner(inventory, self._settings.installed_files.merge_into(material), self._fetch_wheels, images)
         allowed = self._settings.allow_downgrade
         updates = self._configure_updates(inventory)
         pool = self._session.pool
@@ -500,7 +478,12 @@ class UpRun:
 
     def _prepare_material(self, inventory: Inventory, content: bytes) -> Material:
         material = prepare_material(
-            self._session, inventory, content, self._show_message_once, dry_run=self._settings.dry_run
+            self._session,
+            inventory,
+            content,
+            self._show_message_once,
+            dry_run=self._settings.dry_run,
+            fallback=self._settings.installed_files.contents,
         )
         return replace(material, erasable=self._erasure.list_confirmed_disks(inventory))
 

@@ -145,6 +145,8 @@ class ContainerImages:
     keep_cached: Callable[[Collection[str]], None] = lambda _digests: None
     """The function that deletes old downloads, except those of the images with these digests."""
     holders: ImageHolders | None = None
+    kept: Notes = field(default_factory=dict)
+    """Digests that count instead of those in `notes`, whose update has to wait."""
     _installed: dict[str, list[InstalledImage]] = field(default_factory=dict)
     """The images of the surveyed nodes."""
     _given: dict[str, bytes] = field(default_factory=dict)
@@ -169,7 +171,8 @@ class ContainerImages:
                 reference: self._try_resolve_image(reference, node_facts) for reference in dict.fromkeys(references)
             }
         references = [service.container.image for service in inventory.services if service.container]
-        self.keep_cached({Reference.read(image).digest or self.notes.get(image, "") for image in references} - {""})
+        digests = {Reference.read(image).digest or self.notes.get(image, "") for image in references}
+        self.keep_cached({*digests, *self.kept.values()} - {""})
         return images_by_node
 
     def fetch_latest_digest(self, reference: str) -> str:
@@ -192,7 +195,7 @@ class ContainerImages:
         `image` is the image's ID, or the digest of its manifest for a node with these facts.
         """
         for digest in self.notes.get(reference + EARLIER, "").split():
-            candidate = replace(self, notes={reference: digest})._try_resolve_image(reference, facts)
+            candidate = replace(self, notes={reference: digest}, kept={})._try_resolve_image(reference, facts)
             if isinstance(candidate, NodeImage) and image in (candidate.number, candidate.digest):
                 self.pin_digests({reference: digest})
                 return True
@@ -268,7 +271,7 @@ class ContainerImages:
         platforms = list_node_platforms(facts)
         if not reference.digest and image_name not in self.notes:
             self.notes[image_name] = f"sha256:{hashlib.sha256(self._fetch_document(reference, reference.tag)).hexdigest()}"
-        digest = reference.digest or self.notes[image_name]
+        digest = reference.digest or self.kept.get(image_name) or self.notes[image_name]
         try:
             manifest, configuration = self._fetch_documents(reference, digest, platforms)
         except ImageError as error:
@@ -277,7 +280,8 @@ class ContainerImages:
         manifest = self._given.get(read_layers(manifest)[0].digest, manifest)
         layers = read_layers(manifest)
         parts = tuple(map(self.registry.blob, layers))
-        self.notes = add_image_facts(self.notes, image_name, configuration)
+        if image_name not in self.kept:
+            self.notes = add_image_facts(self.notes, image_name, configuration)
         declarations = (read_volumes(configuration), read_health_check(configuration))
         return NodeImage(image_name, layers[0].digest, manifest, manifest_digest, parts, *declarations, digest)
 

@@ -54,13 +54,32 @@ class ServiceFiles:
 
 
 def read_service_files(
-    inventory: Inventory, path: Path, secrets: Secrets, warn: Callable[[str], None] = lambda _text: None
+    inventory: Inventory,
+    path: Path,
+    secrets: Secrets,
+    warn: Callable[[str], None] = lambda _text: None,
+    fallback: ServiceFiles | None = None,
 ) -> ServiceFiles:
     """Read the files, secrets, certificates and seeds of all services from this machine.
 
     `path` is that of the inventory. Missing certificates are left out, and so are seeds that cannot be packed, of which
-    `warn` hears unless they are folders of data. Raises InventoryError with all mistakes.
+    `warn` hears unless they are folders of data. `fallback` stands in for files and secrets that cannot be read. Raises
+    InventoryError with all mistakes.
     """
+    contents, mistakes = _read_with_mistakes(inventory, path, secrets, warn, fallback or ServiceFiles({}, {}))
+    if mistakes:
+        raise InventoryError(mistakes)
+    return contents
+
+
+def read_available_service_files(inventory: Inventory, path: Path, secrets: Secrets) -> ServiceFiles:
+    """Like `read_service_files`, but leave out whatever cannot be read."""
+    return _read_with_mistakes(inventory, path, secrets, lambda _text: None, ServiceFiles({}, {}))[0]
+
+
+def _read_with_mistakes(
+    inventory: Inventory, path: Path, secrets: Secrets, warn: Callable[[str], None], fallback: ServiceFiles
+) -> tuple[ServiceFiles, list[Mistake]]:
     mistakes = [
         Mistake(str(path), None, f"services.{name}", problem, fix)
         for name, problem, fix in _find_path_conflicts(inventory.services)
@@ -71,7 +90,8 @@ def read_service_files(
         try:
             return {name: reader(name)}
         except _UnusableFileError as error:
-            mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", error.problem, error.fix))
+            if name not in (fallback.files if key == "files" else fallback.secrets):
+                mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", error.problem, error.fix))
             return {}
 
     files: dict[str, SourceFile] = {}
@@ -101,9 +121,8 @@ def read_service_files(
         for _, name in service.certificates:
             if (secrets.directory / name).exists():
                 secret_contents |= try_read(service, "certificates", name, lambda source: _read_secret(secrets, source))
-    if mistakes:
-        raise InventoryError(mistakes)
-    return ServiceFiles(files | dict(_pack_seeds(inventory, path.parent, warn)), secret_contents)
+    files |= dict(_pack_seeds(inventory, path.parent, warn))
+    return ServiceFiles({**fallback.files, **files}, {**fallback.secrets, **secret_contents}), mistakes
 
 
 def _pack_seeds(inventory: Inventory, folder: Path, warn: Callable[[str], None]) -> Iterator[tuple[str, SourceFile]]:

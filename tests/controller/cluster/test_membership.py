@@ -11,6 +11,7 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.install.agent import UNIT
 from picluster.controller.cluster.config_push import CHECK_COMMAND, ConfigPusher
 from picluster.controller.cluster.membership import Membership, is_final, remove_board_identity, remove_tie_breaker
+from picluster.controller.cluster.retirement import stop_everything
 from picluster.errors import InventoryError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import MAX_PARALLEL_NODES, NodePool
@@ -235,12 +236,14 @@ def test_a_node_hands_over_before_it_goes() -> None:
 
 def test_an_agent_is_silenced_for_good() -> None:
     prompts = Prompts(THREE)
-    dispatch = ConfigPusher(prompts.agents.pool(), "me@here", prompts.agents.pause)
-    assert dispatch.disable_agent(load(THREE, "").nodes[2]).ok
+    pool = prompts.agents.pool()
+    node = load(THREE, "").nodes[2]
+    stop_everything(pool.get_shell(node), "pi3", (), "me@here", pool)
     machine = prompts.agents.machines["pi3"]
     assert (machine.inventory, machine.enabled) == (None, False)
-    prompts.agents.fresh("pi3")
-    assert dispatch.disable_agent(load(THREE, "").nodes[2]).ok
+    fresh = prompts.agents.fresh("pi3")
+    stop_everything(prompts.agents.open(node), "pi3", (), "me@here", pool)
+    assert fresh.done == []
 
 
 # ── cut, and run again ──────────────────────────────────────────────────────────────────────────────────────────────────

@@ -61,7 +61,7 @@ def test_a_node_is_written_down_though_nobody_answers_and_the_next_run_goes_on(h
     assert done.returncode == 2
     assert "Traceback" not in done.stderr
     assert "pi4 is in home.toml but is not set up. It does not vote yet." in done.stderr
-    assert "pi1 will get the change with the next `picluster up`" in done.stderr
+    assert "run again: picluster up" in done.stdout + done.stderr
     inventory = load(home.read_text(), "home.toml")
     assert inventory.node_names == (*NAMES, "pi4")
     assert inventory.configuration.voters == NAMES

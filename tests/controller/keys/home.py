@@ -5,6 +5,8 @@ import json
 from dataclasses import replace
 from types import SimpleNamespace
 
+from picluster.controller.cluster.installed_files import InstalledFiles
+from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.plan.desired_state import build_fact_question
 from picluster.controller.plan.node_planner import build_follow_up_question, build_node_plan
@@ -49,10 +51,15 @@ def make_image(reference):
 class Edition:
     """One inventory, with all that the controller has for it."""
 
-    def __init__(self, path):
-        self.inventory, content = read_for_nodes(path)
+    def __init__(self, path, services=None, files=None):
+        """`services` and `files` are what the Pis have in place of the owner's edits."""
+        files = files or InstalledFiles()
+        self.inventory, content = (services or InstalledServices()).merge_into(*read_for_nodes(path))
         session = SimpleNamespace(path=path, secrets=open_secrets(path))
-        material = prepare_material(session, self.inventory, content, lambda _text: None, dry_run=False)
+        material = prepare_material(
+            session, self.inventory, content, lambda _text: None, dry_run=False, fallback=files.contents
+        )
+        material = files.merge_into(material)
         self._questions = {node.name: build_fact_question(self.inventory, node, material) for node in self.inventory.nodes}
         references = (service.container.image for service in self.inventory.services if service.container)
         images = {reference: make_image(reference) for reference in references}

@@ -25,6 +25,7 @@ from tests.machines.reach.clients import find_house, find_network, gets_datagram
 from tests.machines.reach.home import IMAGE, NAMES, PRINTER, serve_printer
 from tests.machines.support.fresh import WEB, card_of, fresh
 from tests.machines.support.image_server import Images, serving
+from tests.machines.support.plans import list_planned_changes
 from tests.machines.support.prepared_cards import PreparedWorld
 from tests.patience import until
 from tests.support.releases import RELEASES, unpack_release
@@ -228,9 +229,17 @@ class History(ExitStack):
         self._stage.world.boot_all()
 
     def _replace_card(self, name):
+        self._owner.asks(f"node replace {name} --yes", 0)
         self._stage.world.flash(name, replace(card_of(self._stage, name), network_manager=True))
         self._stage.world.boot_all()
-        self._owner.asks("up --yes", 0)
+        self._change(f"node add {name} --yes")
+
+    def _change(self, line):
+        self._owner.asks(line, 0)
+        self.faults += [f"{line} has left to up: {change}" for change in list_planned_changes(self._stage)]
+
+    def key(self):
+        self._change("key rotate --yes")
 
     def port(self):
         self._is_private = not self._is_private
@@ -264,7 +273,7 @@ class History(ExitStack):
     def float(self):
         self._has_returned = "house" in self._keys()["addresses"]
         way = "--undo" if self._has_returned else "--new-address 10.77.0.21"
-        self._owner.asks(f"float {OLD} {way} --yes", 0)
+        self._change(f"float {OLD} {way} --yes")
 
     def failover(self):
         name = self._chance.choice(PIS)
@@ -312,7 +321,7 @@ class History(ExitStack):
 
 def draw_events(chance):
     """Each happens once, and some a second time, which undoes an edit."""
-    kinds = ["port", "app", "guard", "senders", "float", "failover", "flush", "link", "lease"]
+    kinds = ["port", "app", "guard", "senders", "float", "failover", "flush", "link", "lease", "key"]
     events = kinds + chance.sample(kinds, 4)
     return chance.sample(events, len(events))
 

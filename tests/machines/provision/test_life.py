@@ -5,6 +5,8 @@ Meanwhile a client asks the floating address a thousand times a second, and an a
 
 from __future__ import annotations
 
+import os
+import random
 import subprocess
 import sys
 import time
@@ -13,6 +15,7 @@ from picluster.core.model.inventory import Role
 from picluster.failover.wire import Keyring
 from picluster.inventory import load
 from picluster.lab.booted.stock_system import PASSWORD, Card
+from tests.machines.provision.member_history import MemberHistory, draw_events
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import PROMPT, YES, FreshStage, card_of, count, holder, holding
 from tests.machines.support.versions import newer
@@ -87,6 +90,16 @@ def test_a_fourth_node_comes_and_a_third_goes_and_all_have_another_key(stage: Fr
     assert stage.pi(gone).run("sh", "-c", "ls -d /etc/picluster /opt/picluster*", check=False) == ""
     assert gone not in (stage.desk / "home.toml").read_text()
     assert "nothing to do" in stage.picluster("up", "--yes").text
+
+
+@founded("pi1", "pi2", "pi3", others={"pi4": Card(sudo_asks=False)}, most_s=1_500.0)
+def test_no_command_leaves_anything_for_up_or_applies_an_edit(stage: FreshStage) -> None:
+    """PICLUSTER_SEED repeats a history, and PICLUSTER_EVENTS names its events."""
+    seed = int(os.environ.get("PICLUSTER_SEED") or random.randrange(10**6))
+    chance = random.Random(seed)
+    events = os.environ.get("PICLUSTER_EVENTS", "").split() or draw_events(chance)
+    print(f"== seed {seed}: {' '.join(events)}", flush=True)
+    MemberHistory(stage, chance).play(events)
 
 
 @founded("pi1", "pi2", "pi3", most_s=200.0)

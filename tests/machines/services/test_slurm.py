@@ -50,7 +50,7 @@ def copied_at(stage, name):
     return time.monotonic() - max(volumes["slurm"]["copies_s"].values())
 
 
-@fresh(3, powered=False, hardware=Hardware(debian=12), most_s=480.0)
+@fresh(3, powered=False, hardware=Hardware(debian=12), most_s=700.0)
 def test_jobs_survive_the_pi_with_the_controller(stage):
     new(stage)
     put_cards_in(stage, *PIS)
@@ -80,3 +80,12 @@ def test_jobs_survive_the_pi_with_the_controller(stage):
     stage.until(lambda: "RUNNING" in states(stage), "the next jobs run")
     stage.world.cut(controller)
     stage.until(lambda: states(stage).count("COMPLETED") == TASKS, "all jobs have ended", 90.0)
+
+    stage.world.boot_all()
+    stage.settled("slurm")
+    stage.until(lambda: typed(stage, "pi1", idle).strip() == "3", "Slurm has three Pis again", 60.0)
+    typed(stage, "pi1", "sbatch --nodelist=pi3 --job-name=long --wrap 'sleep 600'")
+    stage.until(lambda: typed(stage, "pi1", "squeue --name=long --noheader --format=%T") == "RUNNING", "pi3 has a job")
+    stage.picluster("node", "remove", "pi3", "--yes", most_s=200.0)
+    assert typed(stage, "pi1", "sinfo --noheader --Node --format=%N").split() == ["pi1", "pi2"]
+    assert stage.pi("pi3").run("pgrep", "slurmd|munged", check=False) == ""

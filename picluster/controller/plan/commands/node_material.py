@@ -21,30 +21,41 @@ from picluster.provision.needs import Needs
 from picluster.provision.node_context import Material
 from picluster.provision.secrets import Secrets
 from picluster.provision.software.unit_files import read_unit_files
-from picluster.services.install.service_files import read_service_files
+from picluster.services.install.service_files import ServiceFiles, read_service_files
 from picluster.sites.commands.site_certificates import prepare_certificates
 
 
 def prepare_material(
-    session: Session, inventory: Inventory, content: bytes, show_message: Callable[[str], None], *, dry_run: bool
+    session: Session,
+    inventory: Inventory,
+    content: bytes,
+    show_message: Callable[[str], None],
+    *,
+    dry_run: bool,
+    fallback: ServiceFiles | None = None,
 ) -> Material:
     """Missing keys and certificates are created, in a dry run only in a copy of the secrets. `content` is the inventory's
-    text for the nodes."""
+    text for the nodes, and `fallback` stands in for files of services that this machine lacks."""
     path = session.path
     if not dry_run:
         prepare_certificates(path, inventory, show_message)
-        return _read_material(path, inventory, content, session.secrets, show_message)
+        return _read_material(path, inventory, content, session.secrets, show_message, fallback)
     with open_scratch_copy(session.secrets.directory, "lock") as copy:
         prepare_certificates(copy.with_name(path.name), inventory, lambda _text: None)
-        material = _read_material(path, inventory, content, Secrets(copy), show_message)
+        material = _read_material(path, inventory, content, Secrets(copy), show_message, fallback)
     # Host keys are read later, after the logins that may add some.
     return replace(material, backup=replace(material.backup, host_keys=partial(read_host_keys, session.secrets)))
 
 
 def _read_material(
-    path: Path, inventory: Inventory, content: bytes, secrets: Secrets, show_message: Callable[[str], None]
+    path: Path,
+    inventory: Inventory,
+    content: bytes,
+    secrets: Secrets,
+    show_message: Callable[[str], None],
+    fallback: ServiceFiles | None,
 ) -> Material:
-    service_files = read_service_files(inventory, path, secrets, show_message)
+    service_files = read_service_files(inventory, path, secrets, show_message, fallback)
     units = read_unit_files()
     public_key_path = Path(f"{secrets.controller_key_path}.pub")
     return Material(
