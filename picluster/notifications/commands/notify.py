@@ -2,8 +2,8 @@
 
     picluster notify -i home    check that the cluster named home can reach its receivers
 
-A receiver's URL is a secret, so you enter it at a prompt or in a file. `add` and `remove` update the nodes as
-`picluster up --only packages,agent` does. See docs/guides/notifications.md.
+A receiver's URL is a secret, so you enter it at a prompt or in a file. `add` and `remove` update all nodes; your
+other edits wait for `picluster up`. See docs/guides/notifications.md.
 
 Exit code 0: healthy; 1: a node or a receiver has a problem; 2: the command failed.
 """
@@ -248,12 +248,10 @@ def run_versions(options: VersionsOptions) -> int:
 
 
 def update_nodes(inventory_path: Path, *, yes: bool) -> int:
-    """Bring the notification settings to the nodes, as `picluster up --only packages,agent` does, and return the exit code.
-    `yes` skips the confirmation."""
-    from picluster.controller.commands.cluster_setup import set_up_cluster  # noqa: PLC0415  loads all of provisioning
-    from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415  as above
+    """Bring the notification settings to the nodes, and return the exit code. `yes` skips the confirmation."""
+    from picluster.controller.cluster.commands.final_plan import apply_secrets  # noqa: PLC0415  loads all of provisioning
 
-    return set_up_cluster(inventory_path, UpSettings(yes=yes, only=("packages", "agent")))
+    return apply_secrets(inventory_path, "notify", yes=yes)
 
 
 def check_notifiers(path: Path, inventory: Inventory, settings: Settings, *, test: bool, as_json: bool) -> int:
