@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.inventory.toml.editor import TomlEditor
@@ -36,4 +37,12 @@ def remove_floating(text: str, inventory: Inventory, floating: FloatingAddress) 
     editor.remove_path(("addresses", floating.name))
     if inventory.node(floating.was):
         editor.set(("nodes", floating.was, "address"), json.dumps(str(floating.address)))
+    return editor.text
+
+
+def remove_old_address(text: str, apps: Iterable[str]) -> str:
+    editor = TomlEditor(text)
+    for app in apps:
+        editor.remove_path(("apps", app, "old_address"))
+        editor.remove_path(("apps", app, "old_ports"))
     return editor.text

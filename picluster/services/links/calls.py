@@ -109,20 +109,20 @@ def _sort_by_calls(apps: Sequence[str], calls: Collection[tuple[str, str]]) -> t
     return tuple(member for app in apps for member in visit(app))
 
 
-def describe_cut_links(inventory: Inventory, leaving: Collection[str], with_docker: Collection[str] = ()) -> list[str]:
-    """Return a sentence for each link that breaks if only these apps leave the Pis.
+def describe_cut_links(
+    inventory: Inventory, leaving: Collection[str], with_docker: Collection[str] = (), machine_address: str = ""
+) -> list[str]:
+    """Return a sentence for each link that breaks if only these apps leave the Pis, for the machine at this address.
 
     `leaving` has the names of the apps. A link breaks if exactly one of its two ends is among them, and the other is
-    not `with_docker` already.
+    not `with_docker` already. A call of the machine's own address finds the app there again.
     """
     sentences = []
     for link in (link for link in list_links(inventory) if (link.caller.app in leaving) != (link.callee.app in leaving)):
-        if link.caller.app in with_docker or link.callee.app in with_docker:
-            continue
-        duration = "while only one of them is on the Pis"
-        if link.callee.app in leaving and link.host == get_links(link.callee).old_address:
-            duration = f"until you delete old_address in [apps.{link.callee.app}] and run picluster up"
-        sentences.append(f"{link.caller.app} calls {link.callee.app} at {link.target}, which fails {duration}")
+        is_found_again = link.callee.app in leaving and link.host == machine_address == get_links(link.callee).old_address
+        if not (is_found_again or link.caller.app in with_docker or link.callee.app in with_docker):
+            call = f"{link.caller.app} calls {link.callee.app} at {link.target}"
+            sentences.append(f"{call}, which fails while only one of them is on the Pis")
     return list(dict.fromkeys(sentences))
 
 

@@ -76,7 +76,8 @@ def test_nodes_know_the_links_of_commands_files_and_variables(tmp_path):
     inventory = load(read_for_nodes(tmp_path / "home.toml")[1].decode(), "cluster.toml")
     assert [link.target for link in list_links(inventory)] == ["sensor:80", "mosquitto", "192.168.1.20:1883"]
     assert list_called_apps(inventory, "notes") == ["mqtt"]
-    assert "until you delete old_address in [apps.mqtt]" in describe_cut_links(inventory, ["mqtt"])[-1]
+    for machine_address, callers in (("192.168.1.20", ["sensor"]), ("192.168.1.30", ["sensor", "notes"])):
+        assert [line.split()[0] for line in describe_cut_links(inventory, ["mqtt"], (), machine_address)] == callers
     apps = ["watch", "sensor", "mqtt", "notes", "wiki", "blog"]
     assert form_groups(inventory, apps) == [("mqtt", "sensor", "watch", "notes"), ("wiki",), ("blog",)]
     assert form_groups(inventory, ["sensor", "notes", "wiki"], [{"wiki", "notes", "blog"}]) == [

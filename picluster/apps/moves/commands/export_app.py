@@ -6,9 +6,10 @@ again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from typing import Protocol
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.apps.links.system.own_files import read_own_files
@@ -27,6 +28,7 @@ from picluster.core.app_marks import AppMark, AppPlace, describe_refusal
 from picluster.core.console.dialogue import confirm, show_lines
 from picluster.core.console.options import Completion, DryRunOption, YesOption, option, words
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError, UnfinishedMoveError
 from picluster.inventory.apps import AppSource, apps_of
@@ -60,11 +62,18 @@ class ExportOptions(InventoryOption, YesOption, DryRunOption, AcceptDifferencesO
     )
 
 
-GiveBack = Callable[[Session, FloatingAddress], None]
-"""Makes a floating address the own address of its former node again, and edits the inventory."""
+class ClusterChanges(Protocol):
+    """The changes of the inventory and the Pis that an export may need."""
+
+    def give_back(self, session: Session, floating: FloatingAddress) -> None:
+        """Make a floating address the own address of its former node again, and edit the inventory."""
+
+    def finish(self, session: Session, returned: Collection[str]) -> bool:
+        """Delete the old address of the `returned` apps, and update all nodes. Returns whether nothing is left to do."""
+        ...
 
 
-def export_apps(options: ExportOptions, give_back: GiveBack) -> int:
+def export_apps(options: ExportOptions, changes: ClusterChanges) -> int:
     """Move the named apps with their data from the Pis to the Docker host of `--to`, and return the exit code.
 
     It shows the plan and asks first. The cluster is locked, except in a dry run. Raises PiclusterError, as when `--to` is
@@ -83,7 +92,7 @@ def export_apps(options: ExportOptions, give_back: GiveBack) -> int:
         open_session(path, inventory, QuietWatcher(inventory.nodes)) as session,
         log_in_to_docker_host(machine, inventory, path, session) as host,
     ):
-        return _confirm_and_export(session, host, folder, options, give_back)
+        return _confirm_and_export(session, host, folder, options, changes)
 
 
 def _check_app_names(inventory: Inventory, names: Sequence[str]) -> None:
@@ -115,7 +124,9 @@ def choose_apps_to_export(names: Sequence[str], marks: Mapping[str, AppMark], ho
     return interrupted_apps
 
 
-def _confirm_and_export(session: Session, host: DockerHost, folder: str, options: ExportOptions, give_back: GiveBack) -> int:
+def _confirm_and_export(
+    session: Session, host: DockerHost, folder: str, options: ExportOptions, changes: ClusterChanges
+) -> int:
     """Show what the export will do, ask the owner, carry it out or resume it, and return the exit code.
 
     A dry run or a refusal gives 0. Raises PiclusterError if the apps run on the host already. If they are also stopped on
@@ -148,10 +159,13 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
         proxy_lines = OldProxy(inventory, members).describe_return()
         staying = [app for app in apps if app not in names and (app not in marks or marks[app].place.admits_start)]
         returning = _find_returning_address(inventory, host, () if proxy_lines else staying)
+        address = find_machine_address(host, inventory)
+        returned = list_returning_apps(inventory, names, address) if staying else []
         show_lines(
             *(f"{name} stops on the Pis and starts on {host.name} in {folders[name]}." for name in names),
             "Any files replaced there are kept.",
-            *(f"! {warning}" for warning in describe_cut_links(inventory, names, {*apps} - {*names, *staying})),
+            *(f"! {warning}" for warning in describe_cut_links(inventory, names, {*apps} - {*names, *staying}, address)),
+            *(f"{name} loses its old_address, so that the other apps find it at {address}." for name in returned),
             *_describe_left_timers(inventory, names),
             *_warn_of_stopped_name_servers(inventory, names),
             *proxy_lines,
@@ -161,22 +175,33 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
             return 0
         session.ask_for_password(inventory.nodes)
     if returning:
-        give_back(session, returning)
+        changes.give_back(session, returning)
         show_lines(f"  For apps that stay on the Pis, let it float again: picluster float {returning.address}")
         session = replace(session, inventory=read_inventory(session.path))
     with MovingGroup(session, host, project_names, to_docker=True) as group:
         _run_export(group, DockerDelivery(group, folders), Consent(options.yes, options.accept_differences))
+    is_complete = changes.finish(session, returned) if returned or returning else True
     files = read_own_files(session.path, session.inventory)
-    if tasks := list(describe_tasks_after_export(inventory, names, find_machine_address(host, session.inventory), files)):
+    if tasks := list(describe_tasks_after_export(inventory, names, address, files)):
         show_lines(*tasks)
-    if any(node.name == host.node and node.role is Role.MEMBER for node in inventory.nodes) and not staying:
+    _show_remarks(inventory, host, snapshot, is_last=not staying)
+    return 0 if is_complete else 1
+
+
+def list_returning_apps(inventory: Inventory, names: Collection[str], machine_address: str) -> list[str]:
+    """Return those of the apps whose old address is that of the machine. The Pis redirect calls of it to themselves."""
+    services = (service for service in inventory.services if get_links(service).old_address == machine_address)
+    return list(dict.fromkeys(service.app for service in services if machine_address and service.app in names))
+
+
+def _show_remarks(inventory: Inventory, host: DockerHost, snapshot: ClusterSnapshot, *, is_last: bool) -> None:
+    if any(node.name == host.node and node.role is Role.MEMBER for node in inventory.nodes) and is_last:
         show_lines(f"  To also restore the previous host name and SSH settings of {host.node}: picluster reset {host.node}")
     if outdated_nodes := list_nodes_without_marks(snapshot):
         show_lines(
             f"! picluster on {join_with_and(outdated_nodes)} is too old to remember this export if all Pis are turned off. "
             "Run picluster upgrade"
         )
-    return 0
 
 
 def _find_returning_address(inventory: Inventory, host: DockerHost, staying: Sequence[str]) -> FloatingAddress | None:
