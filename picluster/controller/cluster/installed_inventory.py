@@ -54,6 +54,8 @@ class InstalledServices:
             keys.get("app", "") for name, keys in from_owner.services.items() if ("services", name) in self.edited
         }
         merged = merged.with_files_of(edited_apps, from_owner)
+        if merged == from_owner:
+            return inventory, content
         text = self.text if merged == on_nodes else merged.to_text()
         try:
             loaded = load_installed(text)

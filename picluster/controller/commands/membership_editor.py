@@ -57,10 +57,10 @@ class MembershipEditor:
         is_known = not nodes or any(holdings.inventory and holdings.inventory.node(name) for holdings in nodes)
         return is_known and self.session.inventory.node(name) is not None
 
-    def apply_plan(self, settings: UpSettings, *, is_second: bool = False) -> Report | None:
+    def apply_plan(self, settings: UpSettings, *, is_quiet: bool = False) -> Report | None:
         """Bring all nodes up to date with the change of members. Returns None if the user declines."""
         settings = replace(settings, installed=self.members.installed)
-        return apply_final_plan(self.session, settings, with_edits=self.with_edits, is_second=is_second)
+        return apply_final_plan(self.session, settings, with_edits=self.with_edits, is_quiet=is_quiet)
 
     def relist_backups(self, report: Report) -> None:
         """Correct the nodes' records of backups, since a new card knows of none."""

@@ -143,15 +143,14 @@ def add_node(path: Path, options: AddOptions) -> int:
         make_host_key(path, name)
         gets_vote = options.voter and name not in editor.members.edition.configuration.voters
         # A voter without an agent would count against the majority.
-        is_set_up_first = gets_vote and not editor.members.is_running(name)
-        if is_set_up_first:
+        if gets_vote and not editor.members.is_running(name):
             if code := judge_newcomer(path, name, editor.apply_plan(up_settings), awaits_vote=True):
                 return code
             editor.members.finish_interrupted_step()
             up_settings = replace(up_settings, yes=True)
         if gets_vote:
             editor.members.give_vote(name)
-        report = editor.apply_plan(up_settings, is_second=is_set_up_first)
+        report = editor.apply_plan(up_settings, is_quiet=gets_vote)
         if gets_vote:
             show_message(f"✓ {name} now votes. The voters are {join_with_and(editor.members.edition.configuration.voters)}")
         code = judge_newcomer(path, name, report) or conclude_set_up(editor, report)

@@ -27,6 +27,7 @@ from picluster.controller.commands.generated_secrets import (
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
 from picluster.controller.plan.commands.local_copy import LocalFolder
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.plan.new_apps import describe_new_apps, find_new_apps
@@ -213,7 +214,7 @@ class UpRun:
         the inventory keeps changing. Each surveyed node's processor is stored in `architectures`.
         """
         if self._names:
-            self._settings = replace(self._settings, installed=self._fetch_installed_except_named(), keeps_versions=True)
+            self._keep_other_apps()
         for _ in range(MAX_PLANNING_ATTEMPTS):
             planned = self._plan_with_chosen_images(limit)
             survey = planned.survey
@@ -316,7 +317,7 @@ class UpRun:
         to the report's troubles.
         """
         if self._names:
-            self._settings = replace(self._settings, installed=self._fetch_installed_except_named())
+            self._keep_other_apps()
         inventory, content = self._read_inventory()
         up = self._create_provisioner(inventory, content)
         is_awaited = self._settings.rehearses
@@ -337,6 +338,18 @@ class UpRun:
         failures = self._create_provisioner(*self._read_inventory()).apply_only_part(names, "network")
         self._session.watcher.clear_display()
         return failures
+
+    def _keep_other_apps(self) -> None:
+        """Arrange that only the named apps get their edits. The reverse proxy and DNS follow, with their deployed files."""
+        installed = self._fetch_installed_except_named()
+        inventory = installed.merge_into(*read_for_nodes(self._session.path))[0]
+        named = {service.name for name in self._names for service in services_named(inventory, name)}
+        following = [service.name for service in inventory.services if service.generated_files and service.name not in named]
+        # Lists of users belong to the sites of the named apps too.
+        own = [name for service in inventory.services if service.answers_at for _, name in service.secrets]
+        files = fetch_deployed_files(self._session, installed, services=following, own=own)
+        self._settings = replace(self._settings, installed=installed, installed_files=files, keeps_versions=True)
+        self._images.kept = files.images
 
     def _fetch_installed_except_named(self) -> InstalledServices:
         """Ask the nodes for the services that they run, and return these with only the named apps taken from the owner's
@@ -466,6 +479,7 @@ class UpRun:
             return None
         rollout = Rollout(self._session.pool, inventory, identify_controller(), time.sleep, self._confirm)
         named_services = [service.name for name in self._names for service in services_named(inventory, name)]
+        named_services += [service.name for service in inventory.services if service.generated_files and self._names]
         return Updates(
             UpdatePlanner(inventory.services, named_services if self._settings.keeps_versions else None),
             UpdateContext(rollout, new_update_id(), self._settings.rehearses, self._images.pin_earlier_image),

@@ -4,7 +4,7 @@ After each command, `up` has nothing to do but those edits, and clients see exac
 """
 
 import socket
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 from picluster.lab.booted.stock_system import PASSWORD
 from tests.machines.cluster.test_worst_days import Owner
@@ -12,6 +12,7 @@ from tests.machines.reach.clients import find_house, open_socket
 from tests.machines.support.dns_client import DNS, knows
 from tests.machines.support.fresh import PROMPT, WEB, YES, card_of
 from tests.machines.support.plans import list_planned_changes
+from tests.notifications.receiver import receiving
 
 SPARE = "pi4"
 UNIT = """[Service]
@@ -33,13 +34,13 @@ service = "greeter"
 port = 8080
 """
 WAITING_SECTION = '\n[addresses.later]\naddress = "10.77.0.90"\n'
-RUNNING = "systemctl list-units --plain --no-legend --state=active 'picluster*' 'greeter*' 'haproxy*' 'dnsmasq*'"
+RUNNING = "systemctl list-units --plain --no-legend --state=active 'picluster*' 'greeter*' 'second*' 'haproxy*' 'dnsmasq*'"
 PATIENCE_S = 60.0
 
 
 def draw_events(chance):
     """The fourth Pi joins, and leaves at the end. Everything else happens in between, in any order."""
-    events = ["vote", "replace", "rotate", "power_cut", "rejoin_while_one_is_off"]
+    events = ["vote", "replace", "rotate", "notify", "up_of_one_service", "power_cut", "rejoin_while_one_is_off"]
     return ["join", *chance.sample(events, len(events)), "leave", "power_cut"]
 
 
@@ -125,7 +126,7 @@ class MemberHistory:
         self._members.remove(SPARE)
 
     def vote(self):
-        assert "now votes" in self._owner.asks(f"node add {SPARE} --voter --yes", 0)
+        assert "nothing to do" not in self._owner.asks(f"node add {SPARE} --voter --yes", 0)
         assert SPARE in self._stage.settled(nodes=self._members).quorum.voters
 
     def replace(self):
@@ -140,6 +141,20 @@ class MemberHistory:
 
     def rotate(self):
         self._owner.asks("key rotate --yes", 0)
+
+    def up_of_one_service(self):
+        desk = self._stage.desk
+        (desk / "second.service").write_text(UNIT.replace("greeter", "second").replace("8080", "8081"))
+        sections = SECTIONS.replace("greeter", "second").replace("8080", "8081")
+        (desk / "home.toml").write_text((desk / "home.toml").read_text() + sections)
+        self._owner.asks("up second --yes", 0)
+        assert knows(self._stage.world.controller, "second.home")
+
+    def notify(self):
+        with ExitStack() as stack:
+            with self._stage.world.controller.enter():
+                inbox = stack.enter_context(receiving("10.77.0.4"))
+            self._owner.asks(f"notify add --server={inbox.url} --yes", 0)
 
     def power_cut(self):
         for name in self._stage.names:

@@ -3,11 +3,11 @@ the owner has not applied yet."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.controller.cluster.installed_files import InstalledFiles, fetch_installed_files
+from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import WAITING_TABLES, InstalledServices, find_installed_services
 from picluster.controller.commands.cluster_setup import finish_address_returns
 from picluster.controller.commands.up_run import UpRun, UpSettings
@@ -15,17 +15,14 @@ from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
 from picluster.controller.plan.report import Report
 from picluster.core.console.dialogue import show_message
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
-from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts
-from picluster.services.commands.container_images import open_container_images
-from picluster.services.install.service_files import read_available_service_files
 
 
 def fetch_set_up_nodes(session: Session) -> list[Holdings]:
@@ -44,25 +41,25 @@ def find_applied_settings(session: Session, nodes: Collection[Holdings]) -> Inst
 
 
 def apply_final_plan(
-    session: Session, settings: UpSettings, *, with_edits: bool = False, own: Collection[str] = (), is_second: bool = False
+    session: Session, settings: UpSettings, *, with_edits: bool = False, own: Collection[str] = (), is_quiet: bool = False
 ) -> Report | None:
     """Plan all nodes, ask for confirmation, apply the plan, and print the result. Returns None if the user declines.
 
     `settings.installed` has the settings that the Pis run with. Unless `with_edits` is set, services also keep their
-    files, images, and all secrets but those in `own`. With `is_second`, a result without news is not printed.
+    files, images, and all secrets but those in `own`. With `is_quiet`, a result without news is not printed.
     """
-    inventory, content = read_for_nodes(session.path)
-    session = replace(session, inventory=inventory)
-    files = InstalledFiles() if with_edits else _fetch_files(session, settings.installed, content, own)
+    session = replace(session, inventory=read_inventory(session.path))
+    files = InstalledFiles() if with_edits else fetch_deployed_files(session, settings.installed, own=own)
     up_run = UpRun(session, replace(settings, installed_files=files))
     up_round = up_run.plan_and_apply(())
     if up_round.report is None:
         show_message("✗ the Pis do not have all of this change yet. To finish it, run: picluster up")
         return None
     report = finish_address_returns(session, up_run, up_round.plan, up_round.report)
-    if not is_second or report.changed or report.exit_code:
-        up_run.print_result(up_round.plan, report)
-    if not is_second and (waiting := (*settings.installed.list_waiting_sections(), *files.apps)):
+    if is_quiet and not (report.changed or report.exit_code):
+        return report
+    up_run.print_result(up_round.plan, report)
+    if waiting := (*settings.installed.list_waiting_sections(), *files.apps):
         show_message(f"! your edits of {join_with_and(list(waiting))} were not applied. To apply them, run: picluster up")
     return report
 
@@ -87,23 +84,3 @@ def apply_secrets(path: Path, doing: str, *, yes: bool, own: Collection[str] = (
 def is_complete(report: Report | None) -> bool:
     """Tell whether the plan has left nothing for `up` to do. A service may be down nevertheless, as for lack of its data."""
     return report is not None and not (report.failed or report.failed_updates or report.is_unfinished or report.unmet)
-
-
-def _fetch_files(session: Session, installed: InstalledServices, content: bytes, own: Collection[str]) -> InstalledFiles:
-    inventory = installed.merge_into(session.inventory, content)[0]
-
-    def ask(names: Collection[str], question: FactsQuery) -> Mapping[str, Facts]:
-        nodes = [node for node in inventory.nodes if node.name in names]
-        outcomes = send_quietly(session.pool, nodes, GetFacts(question), FACTS_TIMEOUT_S)
-        return {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
-
-    return fetch_installed_files(
-        [
-            replace(service, secrets=tuple((path, name) for path, name in service.secrets if name not in own))
-            for service in inventory.services
-        ],
-        read_available_service_files(inventory, session.path, session.secrets),
-        open_container_images(session.path, show_message).notes,
-        inventory.node_names,
-        ask,
-    )
