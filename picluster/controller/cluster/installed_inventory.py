@@ -20,7 +20,7 @@ from picluster.sites.settings import Sites
 
 SERVICE_TABLES = ("addresses", "services", "volumes", "backup", "sites", "certificates")
 """The top-level tables of an inventory that are about services."""
-WAITING_TABLES = (*SERVICE_TABLES, "network", "failover", "system", "http")
+WAITING_TABLES = (*SERVICE_TABLES, "old_addresses", "network", "failover", "system", "http")
 """All but those about the nodes, their votes and their logins."""
 WITH_EDITS_ADVICE = "Use the computer with the newest inventory, or add --with-edits to install this one"
 

@@ -9,6 +9,7 @@ from picluster.controller.cluster.installed_files import fetch_installed_files
 from picluster.controller.cluster.installed_inventory import WAITING_TABLES, find_installed_services
 from picluster.controller.edits.holdings import Holdings
 from picluster.inventory.files import read_for_nodes
+from picluster.inventory.keys import collect_inventory_keys
 from picluster.inventory.stored import read_installed
 from picluster.provision.secrets import open_secrets
 from picluster.services.containers.image_choice import EARLIER
@@ -103,6 +104,10 @@ def test_pis_come_and_go_while_edits_wait(tmp_path, seed):
     del cluster.nodes["pi4"]
     run_up(Edition(cluster.path, *installed), cluster.nodes)
     assert describe_services(cluster.nodes) == expected[1]
+
+
+def test_the_edits_of_each_table_wait_unless_it_is_about_the_nodes():
+    assert {*collect_inventory_keys()[""]} - {*WAITING_TABLES} == {"cluster", "quorum", "nodes", "access", "apps"}
 
 
 @pytest.fixture

@@ -29,7 +29,9 @@ class ExportChanges:
     yes: bool
 
     def give_back(self, session: Session, floating: FloatingAddress) -> None:
-        Handover(session).give_back_alone(floating)
+        installed = find_applied_settings(session, fetch_set_up_nodes(session))
+        edited = frozenset({("addresses", floating.name)})
+        Handover(session, installed=replace(installed, edited=edited)).give_back_alone(floating)
 
     def finish(self, session: Session, returned: Collection[str]) -> bool:
         installed = find_applied_settings(session, fetch_set_up_nodes(session))

@@ -18,6 +18,7 @@ from typing import TypeVar
 from picluster.agent.clients.waiting import Wait
 from picluster.apps.links.tasks import describe_closed_ports
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
+from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.old_addresses.edits import add_floating, remove_floating, set_sites
 from picluster.controller.plan.commands.local_copy import guard_push
@@ -53,9 +54,11 @@ RETURN_S = 20.0
 class Handover:
     """The methods edit the inventory file, apply it without a question, and raise PiclusterError."""
 
-    def __init__(self, session: Session, up_run: UpRun | None = None) -> None:
+    def __init__(self, session: Session, up_run: UpRun | None = None, installed: InstalledServices | None = None) -> None:
+        """With `installed`, the nodes keep these settings in place of the owner's edits."""
         self._session = session
-        self._up_run = up_run or UpRun(session, UpSettings())
+        self._installed = installed or InstalledServices()
+        self._up_run = up_run or UpRun(session, UpSettings(installed=self._installed))
 
     def require_applied_inventory(self) -> None:
         if self._up_run.has_unapplied_edits():
@@ -164,7 +167,9 @@ class Handover:
     def _build_files_without(self, floating: FloatingAddress) -> PushedFiles:
         path = self._session.path
         text = remove_floating(read_document(path).text, read_inventory(path), floating)
-        return PushedFiles(*load_for_nodes(text, str(path)), self._session.secrets.read_cluster_key())
+        return PushedFiles(
+            *self._installed.merge_into(*load_for_nodes(text, str(path))), self._session.secrets.read_cluster_key()
+        )
 
     def _say(self, text: str) -> None:
         self._session.watcher.clear_display()
@@ -223,7 +228,8 @@ class Handover:
 
     def _push(self, nodes: Collection[Node]) -> list[str]:
         """Give these agents the inventory, and return the nodes that have it now. The next `up` reaches the others."""
-        files = PushedFiles(*read_for_nodes(self._session.path), self._session.secrets.read_cluster_key())
+        inventory, text = self._installed.merge_into(*read_for_nodes(self._session.path))
+        files = PushedFiles(inventory, text, self._session.secrets.read_cluster_key())
         outcomes = ConfigPusher(self._session.pool, identify_controller()).push_files(files, nodes, "inventory")
         return [name for name, outcome in outcomes.items() if outcome.value and outcome.value.set_up]
 
