@@ -115,7 +115,7 @@ def run_rotate(options: RotateOptions) -> int:
             show_below_progress
         )
         settings = UpSettings(yes=options.yes, wheels=options.wheels, installed=installed)
-        report = final_plan.apply_final_plan(session, settings)
+        report = final_plan.apply_final_plan(session, settings, is_quiet=True)
     [key_id] = read_keyring(file).ids
     print(f"{file}: key {key_id.hex()} is in use, and no other is accepted")
     return 0 if final_plan.is_complete(report) else 1

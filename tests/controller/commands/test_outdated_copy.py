@@ -6,8 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from picluster.agent.clients.health import ClusterHealth
 from picluster.cli.main import main
 from picluster.controller.cluster import config_push
+from picluster.controller.cluster.commands import final_plan
 from picluster.controller.commands import membership_editor
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.plan.commands.local_copy import APPLIED, record_restored_folder
@@ -27,6 +29,7 @@ pytestmark = pytest.mark.slow
 HOME = written("pi1", "pi2", "pi3", "pi4", "pi5", head='[quorum]\nvoters = ["pi1", "pi2", "pi3"]')
 SERVICE = '[services.extra]\nunit = "extra.service"\nrun = "everywhere"\n'
 VERBS = ("node add pi6", "node add pi5", "node add pi5 --with-edits", "node replace pi5", "node remove pi5", "key rotate")
+ALL_WELL = final_plan.Report((), 0.0, ClusterHealth({}, {}, 1, 1))
 
 
 class Pis(Agents):
@@ -68,7 +71,8 @@ class Home:
         monkeypatch.setattr(NodeConnector, "open", lambda _self, node: self.pis.open(node))
         pusher = partial(config_push.ConfigPusher, pause=self.pis.pause)
         monkeypatch.setattr(membership_editor, "ConfigPusher", pusher)
-        monkeypatch.setattr("picluster.controller.commands.node.set_up_node", lambda *_: 0)
+        for module in (membership_editor, final_plan):
+            monkeypatch.setattr(module, "apply_final_plan", lambda *_, **__: ALL_WELL)
         assert self.run(self.desk, "key rotate")[0] == 0
         self.update_laptop()
 
@@ -112,11 +116,12 @@ def test_no_verb_undoes_a_change_from_another_copy(home, change, effect):
 @pytest.mark.parametrize("verb", VERBS)
 def test_a_service_from_another_copy_stays(home, verb):
     home.change("node add pi4 --with-edits", SERVICE)
-    takes_services_from_pis = verb in ("node add pi5", "node replace pi5")
+    takes_services_from_pis = "--with-edits" not in verb
     code, output = home.run(home.laptop, verb)
     assert (code, "would remove [services.extra]" in output) == ((0, False) if takes_services_from_pis else (2, True))
     assert home.pis.machines["pi1"].inventory.services
-    assert "would remove [services.extra]" in home.run(home.laptop, "key rotate")[1], "the copy is still outdated"
+    output = home.run(home.laptop, "node add pi4 --with-edits")[1]
+    assert "would remove [services.extra]" in output, "the copy is still outdated"
 
 
 @pytest.mark.parametrize("has_record", [True, False])
