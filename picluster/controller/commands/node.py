@@ -210,6 +210,8 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
     inventory, and update the other nodes. Returns the exit code."""
     name = options.node
     reset = options.reset
+    if read_for_nodes(path)[0].node(name) is None:
+        raise PiclusterError(f"there is no node {name} in {path}. If its removal was interrupted, run: picluster up")
     with open_membership_editor(path) as editor:
         editor.keep_applied_settings(name, with_edits=options.with_edits)
         if options.gone:

@@ -161,3 +161,8 @@ def test_what_add_does_not_change_of_a_node_that_is_there_is_told(capsys: pytest
         said = capsys.readouterr().err
         assert said.startswith(told)
         assert bool(said) == bool(told)
+
+
+def test_a_removal_that_is_repeated_names_the_way_to_finish_it(home: Path) -> None:
+    done = picluster(home, "node", "remove", "pi4", "--yes")
+    assert (done.returncode, "run: picluster up" in done.stderr) == (2, True)
