@@ -24,7 +24,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.system.files import create_file, replace_file
 from picluster.core.texts.layout import format_table
-from picluster.errors import InventoryError, Mistake, PiclusterError
+from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
 from picluster.inventory.files import read_document
@@ -238,14 +238,7 @@ def append_checked_sections(text: str, source: str, sections: str) -> str:
     Raises InventoryError if the result is invalid. Mistakes in the new sections get no line number, since nobody can see
     these lines yet. `source` is the path of the inventory's file, which is not written.
     """
-    try:
-        return append_recipe_sections(text, source, FilledRecipe(sections, {}, ""))
-    except InventoryError as error:
-        line_count = text.count("\n") + 1
-        mistakes = (
-            replace(mistake, line=None) if (mistake.line or 0) > line_count else mistake for mistake in error.mistakes
-        )
-        raise InventoryError(list(mistakes)) from None
+    return append_recipe_sections(text, source, FilledRecipe(sections, {}, ""))
 
 
 def select_files_to_write(directory: Path, texts: Mapping[str, str], replaceable_names: Collection[str]) -> dict[Path, str]:
