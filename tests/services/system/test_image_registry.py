@@ -249,6 +249,17 @@ def test_a_lookup_names_its_registry_beforehand_and_asks_once_for_all_nodes(tmp_
     assert asked.count(("/v2/a/b/manifests/2", "Bearer sesame")) == 1
 
 
+def test_an_image_whose_update_waits_is_looked_up_by_its_deployed_digest(tmp_path):
+    deployed, pinned = (f"sha256:{digit * 64}" for digit in "12")
+    with serving() as (reference, asked):
+        image = f"{reference.registry}/a/b:2"
+        inventory = load(f'{INVENTORY}[services.notes]\nimage = "{image}"\naddress = "web"\n', "home.toml")
+        images = ContainerImages(ImageRegistry(tmp_path), {image: pinned}, print, print, kept={image: deployed})
+        images.for_nodes(inventory, {"pi1": BOOKWORM})
+    assert {path for path, _ in asked if "manifests" in path} == {f"/v2/a/b/manifests/{deployed}"}
+    assert images.notes == {image: pinned}
+
+
 @pytest.mark.parametrize("is_public", [True, False])
 @pytest.mark.parametrize("first_wants_login", [False, True])
 def test_a_registry_behind_a_redirect_gets_only_an_anonymous_token(tmp_path, is_public, first_wants_login):
