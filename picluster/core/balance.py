@@ -7,7 +7,7 @@ only if its node has at least two apps more than the other.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
 from picluster.core.conditions.reasons import Code
@@ -39,11 +39,20 @@ def count_apps(snapshot: ClusterSnapshot) -> Counter[str]:
     )
 
 
-def plan_moves(snapshot: ClusterSnapshot, staying: Collection[str] = ()) -> list[PlannedMove]:
-    """Plan the moves that spread the apps evenly: at most one for each address, and none for the addresses in `staying`."""
+def plan_moves(
+    snapshot: ClusterSnapshot, staying: Collection[str] = (), further: Mapping[str, Collection[str]] | None = None
+) -> list[PlannedMove]:
+    """Plan the moves that spread the apps evenly: at most one for each address, and none for the addresses in `staying`.
+
+    `further` has more targets by address: nodes that could take it after an edit of the inventory.
+    """
     counts = count_apps(snapshot)
     free_mb = {node.name: node.free_memory_mb for node in snapshot.nodes if node.free_memory_mb is not None}
-    possible_moves = [move for floating in snapshot.addresses for move in _list_possible_moves(snapshot, floating)]
+    possible_moves = [
+        move
+        for floating in snapshot.addresses
+        for move in _list_possible_moves(snapshot, floating, (further or {}).get(floating.name, ()))
+    ]
     target_counts = Counter(move.address for move in possible_moves)
     planned_moves: dict[str, PlannedMove] = {}
 
@@ -77,6 +86,14 @@ def plan_moves(snapshot: ClusterSnapshot, staying: Collection[str] = ()) -> list
         if best_move.target in free_mb:
             free_mb[best_move.target] -= best_move.memory_mb
     return list(planned_moves.values())
+
+
+def is_move_possible(snapshot: ClusterSnapshot, move: PlannedMove) -> bool:
+    """Tell whether the target could safely take the address now, from whichever node holds it."""
+    floating = snapshot.find_address(move.address)
+    return floating is not None and any(
+        other.target == move.target for other in _list_possible_moves(snapshot, floating, ())
+    )
 
 
 def describe_imbalance(snapshot: ClusterSnapshot) -> str:
@@ -122,7 +139,7 @@ def _list_moving_services(snapshot: ClusterSnapshot, floating: FloatingView) -> 
     return [service for service in _list_enabled_services(snapshot, floating) if service.run is RunMode.ONCE]
 
 
-def _list_possible_moves(snapshot: ClusterSnapshot, floating: FloatingView) -> list[PlannedMove]:
+def _list_possible_moves(snapshot: ClusterSnapshot, floating: FloatingView, further: Collection[str]) -> list[PlannedMove]:
     """Return a move of the address to each node that could safely take its apps now. There are none if it has no holder, the
     holder is in maintenance, no service would move along, or one of those has not settled.
 
@@ -141,12 +158,19 @@ def _list_possible_moves(snapshot: ClusterSnapshot, floating: FloatingView) -> l
         return []
     apps = tuple(dict.fromkeys(service.app_name for service in moving_services))
     memory_mb = sum(service.memory_mb or 0 for service in moving_services)
-    return [
-        PlannedMove(floating.name, apps, holder, target, memory_mb)
+    targets = [
+        target
         for target in floating.successors
         if target in nodes and priorities[target] >= priorities[holder]
         if all(_is_safe_target(service, nodes[target]) for service in _list_enabled_services(snapshot, floating))
     ]
+    targets += [node.name for node in snapshot.nodes if node.name in further and _is_well(node)]
+    return [PlannedMove(floating.name, apps, holder, target, memory_mb) for target in targets]
+
+
+def _is_well(node: NodeView) -> bool:
+    is_ready = node.state in (NodeState.READY, NodeState.HOLDER) and node.maintenance_s is None
+    return is_ready and not node.has_reason(Code.LINK_LOSSY)
 
 
 def _is_settled(service: ServiceView, holder: str) -> bool:

@@ -11,9 +11,10 @@ from typing import Any
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.remote_agent import ask_agent_in_session
 from picluster.core.model.inventory import Inventory
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import services_named
+from picluster.inventory.apps import apps_of, services_named
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import open_session
 
@@ -26,6 +27,16 @@ def find_address(path: Path, inventory: Inventory, name: str) -> str:
     if address := next((service.address for service in services_named(inventory, name)), None):
         return address
     raise PiclusterError(f"there is no floating address {name} in {path}")
+
+
+def refuse_unlisted_node(inventory: Inventory, address: str, node: str) -> None:
+    """Raise PiclusterError with the key to edit if the address is an app's own, and the node is not in the app's `nodes`."""
+    floating = inventory.configuration.find_address(address)
+    if floating and address in apps_of(inventory) and inventory.node(node) and node not in floating.candidate_names:
+        raise PiclusterError(
+            f"{address} may run only on {join_with_and(floating.candidate_names)}. "
+            f"Add {node} to `nodes` in [apps.{address}], and run picluster up"
+        )
 
 
 @contextmanager

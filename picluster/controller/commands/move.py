@@ -2,7 +2,7 @@
 
     picluster move web --to pi3            move web to pi3; works on web's holder or any machine with the inventory
     picluster move web --to pi3 -i home    move web in the cluster named home, if you have several inventories
-    picluster move --balance               spread the apps over the Pis, one at a time
+    picluster move --balance               spread the apps over the Pis, and offer to use new Pis
 
 An address without services is down for a few milliseconds. Services keep running while their data is copied, and then
 restart on the other node. If that node cannot run them or does not get all the data, they stay where they are.
@@ -39,6 +39,7 @@ class MoveOptions(AgentOptions):
     balance: bool = flag("--balance", help="spread the apps evenly over the Pis")
     dry_run: bool = flag("--dry-run", help="with --balance, only show the moves")
     json: bool = flag("--json", help="with --balance, print the moves as JSON")
+    yes: bool = flag("-y", "--yes", help="with --balance, add unused Pis to the apps' nodes without asking")
 
 
 def run(options: MoveOptions) -> int:
@@ -46,13 +47,15 @@ def run(options: MoveOptions) -> int:
     if options.balance:
         if options.address or options.to or options.force or options.no_wait:
             raise PiclusterError("--balance chooses the moves itself. Omit the address, --to, --force and --no-wait")
+        if options.yes and options.json:
+            raise PiclusterError("with --json, --balance does not edit the inventory. Omit --yes or --json")
         if uses_local_agent(options.inventory, options.run_dir):
             raise PiclusterError(
                 "--balance logs in to several Pis. Run it on the machine that has the inventory, or add -i NAME"
             )
         from picluster.controller.commands.balance import run_balance  # noqa: PLC0415  SSH is loaded only if needed
 
-        return run_balance(options.inventory, dry_run=options.dry_run, as_json=options.json)
+        return run_balance(options.inventory, dry_run=options.dry_run, as_json=options.json, yes=options.yes)
     if not (options.address and options.to):
         raise PiclusterError(
             "specify an address and a node, as in picluster move web --to pi3, or run picluster move --balance"
@@ -68,11 +71,16 @@ def run(options: MoveOptions) -> int:
             no_wait=options.no_wait,
         )
         return 0
-    from picluster.controller.commands.address_holder import connect_to_holder, find_address  # noqa: PLC0415  as above
+    from picluster.controller.commands.address_holder import (  # noqa: PLC0415  as above
+        connect_to_holder,
+        find_address,
+        refuse_unlisted_node,
+    )
     from picluster.provision.commands.chosen_nodes import open_inventory  # noqa: PLC0415  as above
 
     path, inventory = open_inventory(options.inventory)
     address = find_address(path, inventory, options.address)
+    refuse_unlisted_node(inventory, address, options.to)
     with connect_to_holder(path, inventory, address) as ask:
         move_address(address, options.to, ask, force=options.force, no_wait=options.no_wait)
     return 0
