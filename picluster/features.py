@@ -2,6 +2,7 @@
 
     PACKAGE/inventory  its keys in the inventory            picluster.inventory.section.Section
     PACKAGE/install    what `picluster up` installs for it  picluster.provision.needs.Needs
+    PACKAGE/ports      what a firewall has to allow for it  picluster.provision.firewall.needs.Ports
     PACKAGE/worker     what runs beside the agent           picluster.agent.companion.workers.Worker
     PACKAGE/checks     its checks for `picluster doctor`    picluster.monitoring.doctor.checks.Checks
     PACKAGE/evidence   what the controller finds for them   picluster.monitoring.doctor.evidence.Gatherer

@@ -63,6 +63,8 @@ OTHERS = {
     "lab/simulation/report": {"multiprocessing", "os", "time"},
     "power": {"pathlib", "threading", "time"},
     "provision/nodes": {"rich", "threading", "time"},
+    "provision/firewall/needs": {"pathlib"},
+    "provision/firewall/port_test": {"pathlib"},
     "provision/lock": {"pathlib", "time"},
     "provision/secrets": {"pathlib"},
     "inventory/files": {"pathlib"},

@@ -20,13 +20,14 @@ from picluster.backup.damage import RepositoryRepair
 from picluster.backup.job import BackupJob
 from picluster.backup.job_dependencies import JobDependencies
 from picluster.backup.places import list_backed_up_services, list_backup_group
+from picluster.backup.ports import LOCK_PORT_OFFSET
 from picluster.backup.repository import Repository, build_repository
 from picluster.backup.restoring import Restorer
 from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.system.node_files import Records, list_cluster_files, read_repository_credentials, require_backup_disk
 from picluster.backup.system.restic import Restic
 from picluster.backup.system.service_data import ServiceData
-from picluster.backup.system.tcp_probes import LOCK_PORT_OFFSET, hold_port_lock
+from picluster.backup.system.tcp_probes import hold_port_lock
 from picluster.backup.versions import ALSO_SUFFIX, Version
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import Backup

@@ -12,8 +12,6 @@ from contextlib import ExitStack, contextmanager
 from picluster.errors import BackupError
 
 ANSWER_S = 5.0
-LOCK_PORT_OFFSET = 3
-"""The distance of the lock's TCP port from the agent's port. The notifier has the same port for UDP."""
 LOCK_TIMEOUT_S = 120.0
 
 

@@ -55,6 +55,7 @@ from picluster.inventory.toml.editor import TomlEditor
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import Facts
+from picluster.provision.firewall.commands.offer import FirewallOffer
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.plan import Plan
@@ -191,6 +192,7 @@ class UpRun:
         self._images.holders = NodeImages(session.pool, session.inventory, layer_directory())
         self._images.kept = settings.installed_files.images
         self._erasure = DiskErasureConsent(session.path, settings.erase, yes=settings.yes)
+        self._firewalls = FirewallOffer(session, may_ask=not (settings.yes or settings.dry_run or settings.json))
         self.architectures: dict[str, str] = {}
         """The processor architecture of each node, known after a round."""
         self._shown_messages: set[str] = set()
@@ -222,6 +224,8 @@ class UpRun:
             self.architectures = {name: facts.architecture for name, facts in survey.facts.items()}
             if self._offer_passwordless_sudo(planned.inventory):
                 continue
+            if not (self._settings.only or survey.plan.refusals):
+                self._firewalls.check(planned.inventory, survey.facts, [plan.node for plan in survey.plan.nodes])
             if not self._settings.json:
                 self._show_plan(planned.inventory, survey)
             self._show_warnings()
@@ -396,6 +400,8 @@ class UpRun:
         No text is printed for a refused plan, except with `--wait`.
         """
         self._session.watcher.clear_display()
+        report = replace(report, troubles=(*report.troubles, *self._firewalls.troubles))
+        report = replace(report, warnings=(*report.warnings, *self._firewalls.warnings))
         if self._settings.json:
             print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
         elif not plan.refusals or self._settings.wait_s:  # other nodes may have been set up, or be missing

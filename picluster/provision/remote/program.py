@@ -28,6 +28,8 @@ HANDLER_MODULES = {
     "layer_usage": "picluster.provision.remote.edits.layer_usage",
     "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
+    "firewall": "picluster.provision.remote.firewall.state",
+    "probe": "picluster.provision.remote.firewall.probes",
     "load": __name__,
 }
 """The module that answers each request, with its function `serve(channel, node, request)`."""

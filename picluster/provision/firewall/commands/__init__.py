@@ -1,0 +1,1 @@
+"""What `up` says and asks about blocked ports."""

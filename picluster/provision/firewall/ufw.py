@@ -1,0 +1,79 @@
+"""Reads ufw's rules, and writes the commands that add some (man 8 ufw)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from ipaddress import IPv4Network
+
+from picluster.core.frozen import frozen_dataclass
+from picluster.provision.firewall.needs import NeededPort
+
+ANYWHERE = IPv4Network("0.0.0.0/0")
+MOST_PORTS = 15
+"""The limit for one rule. A range counts as two."""
+
+
+@frozen_dataclass
+class UfwRule:
+    """A rule for incoming packets."""
+
+    action: str
+    protocol: str
+    ports: str
+    source: IPv4Network
+    interface: str
+
+    @property
+    def allows(self) -> bool:
+        return self.action in ("allow", "limit")
+
+    def is_about(self, port: NeededPort) -> bool:
+        spans = (span.split(":") for span in self.ports.split(","))
+        has_number = self.ports == "any" or any(int(span[0]) <= port.number <= int(span[-1]) for span in spans)
+        return has_number and self.protocol in ("any", port.protocol)
+
+
+@frozen_dataclass
+class Ufw:
+    rules: tuple[str, ...] = ()
+    """The lines `### tuple ###` of /etc/ufw/user.rules: action, protocol, port and address of the destination, the same
+    of the source, optionally two application profiles, the direction with an interface, and optionally a comment."""
+    accepts_by_default: bool = False
+
+    def list_rules(self, port: NeededPort) -> Iterator[UfwRule]:
+        """Yield the rules for incoming packets to the port, in their order."""
+        for line in self.rules:
+            with suppress(ValueError):
+                action, protocol, ports, _, source_ports, source, *_, way = line.partition(" comment=")[0].split()
+                direction, _, interface = way.partition("_")
+                rule = UfwRule(action.partition("_")[0], protocol, ports, IPv4Network(source, strict=False), interface)
+                if direction == "in" and ":" not in action and source_ports == "any" and rule.is_about(port):
+                    yield rule
+
+    def find_rule(self, port: NeededPort, source: IPv4Network, interface: str) -> UfwRule | None:
+        """Return the first rule that applies to all of these senders."""
+        rules = self.list_rules(port)
+        return next((rule for rule in rules if source.subnet_of(rule.source) and rule.interface in ("", interface)), None)
+
+    def allows(self, port: NeededPort, source: IPv4Network, interface: str) -> bool:
+        rule = self.find_rule(port, source, interface)
+        return rule.allows if rule else self.accepts_by_default
+
+    def is_left_to_owner(self, port: NeededPort, source: IPv4Network, interface: str) -> bool:
+        """Tell whether the owner has closed a port that is not required, or has chosen its clients."""
+        rule = self.find_rule(port, source, interface)
+        has_chosen = port.is_for_clients and any(other.ports != "any" for other in self.list_rules(port))
+        return has_chosen or (rule is not None and not rule.allows)
+
+
+def format_rules(action: str, network: IPv4Network, ports: Sequence[NeededPort]) -> Iterator[str]:
+    """Yield as few commands as possible. `action` is `allow`, `prepend allow` or `allow out`."""
+    peer = "any" if network == ANYWHERE else str(network)
+    ends = f"to {peer}" if action.endswith("out") else f"from {peer} to any"
+    for protocol in ("tcp", "udp"):
+        ordered = sorted((port for port in ports if port.protocol == protocol), key=lambda port: port.first or port.number)
+        numbers = list(dict.fromkeys(port.numbers for port in ordered))
+        size = MOST_PORTS - sum(":" in span for span in numbers)
+        for start in range(0, len(numbers), size):
+            yield f"ufw {action} proto {protocol} {ends} port {','.join(numbers[start : start + size])} comment picluster"

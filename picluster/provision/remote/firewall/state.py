@@ -1,0 +1,69 @@
+"""Answers the request `firewall`: whether this node filters packets at all, and what is needed to test and judge that."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.protocol import ControllerChannel
+
+FILTERS = re.compile(r"\b(drop|reject)\b", re.IGNORECASE)
+TRANSLATES = re.compile(r"dnat|redirect|tproxy", re.IGNORECASE)
+PORTS = re.compile(r"dports? (\{[^}]*\}|[\d:,-]+)")
+DESTINATIONS = re.compile(r"(?:daddr|(?<!!) -d) (\{[^}]*\}|[\d.]+(?:/32)?(?= ))")
+UFW_RULE = "### tuple ### "
+
+
+def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
+    own, foreign = split_ruleset(node.commands.ask("nft", "--terse", "list", "ruleset"))
+    if foreign is None or any(map(FILTERS.search, foreign)):  # nft cannot show all that iptables has written
+        foreign = [*(foreign or ()), *(node.commands.ask("iptables-save") or "").splitlines()]
+    if node.read_text("/proc/net/ip_tables_names"):  # without this test, the program would load its kernel module
+        foreign += (node.commands.ask("iptables-legacy-save") or "").splitlines()
+    diverting = [*filter(FILTERS.search, own), *filter(TRANSLATES.search, (*own, *foreign))]
+    state = {
+        "filters": any(map(FILTERS.search, foreign)),
+        "diverted": [ports for line in diverting for ports in list_ports(line, request["address"])],
+        "udp_ports": list_bound_udp_ports(node),
+        "ufw": read_ufw(node) if any("ufw-user-input" in line for line in foreign) else None,
+    }
+    channel.send("firewall", state=state)
+
+
+def split_ruleset(ruleset: str | None) -> tuple[list[str], list[str] | None]:
+    """Return the lines of picluster's tables, and those of all others, which are None if nft has not answered."""
+    own: list[str] = []
+    foreign: list[str] = []
+    lines = foreign
+    for line in (ruleset or "").splitlines():
+        if line.startswith("table "):
+            lines = own if line.split()[2].startswith("picluster") else foreign
+        lines.append(line)
+    return own, None if ruleset is None else foreign
+
+
+def list_ports(rule: str, address: str) -> Iterator[dict[str, int]]:
+    """Yield the ranges of destination ports in a rule, unless it is only for other addresses."""
+    destinations = DESTINATIONS.search(rule)
+    ports = PORTS.search(rule)
+    if ports and (not destinations or address in re.findall(r"[\d.]+", destinations[1])):
+        for first, last in re.findall(r"(\d+)(?:[-:](\d+))?", ports[1]):
+            yield {"first": int(first), "last": int(last or first)}
+
+
+def list_bound_udp_ports(node: Node) -> list[int]:
+    lines = (line for name in ("udp", "udp6") for line in node.read_text(f"/proc/net/{name}").splitlines()[1:])
+    return sorted({int(line.split()[1].rpartition(":")[2], 16) for line in lines})
+
+
+def read_ufw(node: Node) -> dict[str, Any] | None:
+    """Read ufw's files, since `ufw status` is translated and takes a second on a Pi. Return None if it is disabled."""
+    if not re.search(r"""(?mi)^ENABLED=["']?yes""", node.read_text("/etc/ufw/ufw.conf")):
+        return None
+    lines = node.read_text("/etc/ufw/user.rules").splitlines()
+    return {
+        "rules": [line[len(UFW_RULE) :] for line in lines if line.startswith(UFW_RULE)],
+        "accepts_by_default": bool(re.search(r'(?mi)^DEFAULT_INPUT_POLICY="?ACCEPT', node.read_text("/etc/default/ufw"))),
+    }

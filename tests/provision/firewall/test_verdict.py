@@ -1,0 +1,117 @@
+"""Which ports follow from an inventory, and which ufw rules are offered for them."""
+
+from ipaddress import IPv4Network
+from pathlib import Path
+
+import pytest
+
+from picluster.inventory import load
+from picluster.provision.firewall.needs import NeededPort, PortQuery, Use, list_needed_ports
+from picluster.provision.firewall.requests import Arrival, FirewallState
+from picluster.provision.firewall.ufw import Ufw, format_rules
+from picluster.provision.firewall.verdict import OwnAddress, Target, judge_incoming
+
+HOME = IPv4Network("192.168.1.0/24")
+INVENTORY = """
+[cluster]
+name = "home"
+[network]
+subnet = "192.168.1.0/24"
+[nodes.pi1]
+[nodes.pi2]
+[nodes.pi3]
+[addresses.web]
+address = "192.168.1.60"
+[volumes.diary]
+nodes = ["pi1", "pi2"]
+keep = "10 s"
+[services.diary]
+unit = "diary.service"
+address = "web"
+volumes = ["diary"]
+[services.dns]
+unit = "dnsmasq.service"
+run = "everywhere"
+ports = ["53/udp"]
+[services.hello]
+unit = "hello.service"
+run = "everywhere"
+ports = ["7651"]
+[sites]
+address = "door"
+[addresses.door]
+address = "192.168.1.61"
+[sites.hello]
+service = "hello"
+"""
+REPLICATOR = NeededPort(7655, "tcp", "replicator", Use.REQUIRED)
+DNS = NeededPort(53, "udp", "dns", Use.CLIENTS)
+ALLOW_REPLICATOR = "ufw allow proto tcp from 192.168.1.0/24 to any port 7655 comment picluster"
+ALLOW_DNS = "ufw allow proto udp from 192.168.1.0/24 to any port 53 comment picluster"
+
+
+def list_uses(more, node="pi3"):
+    inventory = load(INVENTORY + more, "home.toml")
+    ports = list_needed_ports(PortQuery(Path("/nowhere/home.toml"), inventory, inventory.node(node)))
+    return {(f"{port.numbers}/{port.protocol}", port.use) for port in ports}
+
+
+@pytest.mark.parametrize(
+    ("more", "node", "added"),
+    [
+        ('[backup]\nto = "pi3"', "pi3", {("22/tcp", Use.REQUIRED)}),
+        ('[backup]\nto = "pi3"', "pi1", {("7657/tcp", Use.PEERS)}),
+        ('[services.jobs]\nunit = "slurmd.service"\nrun = "everywhere"', "pi3", {("32768:60999/tcp", Use.PEERS)}),
+        ('[services.dhcp]\nunit = "dhcp.service"\naddress = "web"\nports = ["67/udp"]', "pi1", {("67/udp", Use.ANYONE)}),
+        ('[services.wiki]\nimage = "docker.io/library/wiki:1"\naddress = "web"\nports = ["8080:80"]', "pi1", set()),
+    ],
+)
+def test_ports_follow_from_the_inventory(more, node, added):
+    assert list_uses(more, node) - list_uses("", node) == added
+
+
+def test_a_voter_needs_the_replicator_and_a_backend_its_port():
+    assert {port for port, use in list_uses("") if use is Use.REQUIRED} == {"7651/tcp", "7655/tcp"}
+
+
+def rule(action, protocol, ports, source="0.0.0.0/0", end="in"):
+    return f"{action} {protocol} {ports} 0.0.0.0/0 any {source} {end}"
+
+
+@pytest.mark.parametrize(
+    ("port", "rules", "has_passed", "offered"),
+    [
+        (REPLICATOR, [rule("allow", "tcp", "22", end="OpenSSH - in")], False, [(ALLOW_REPLICATOR,)]),
+        (REPLICATOR, [], True, []),
+        (REPLICATOR, [], None, [(ALLOW_REPLICATOR,)]),
+        (REPLICATOR, [rule("allow", "tcp", "80,7650:7658", str(HOME), "in comment=70")], None, []),
+        (REPLICATOR, [rule("allow_log", "any", "any", "192.168.1.21")], None, []),
+        (REPLICATOR, [rule("allow", "any", "any", end="in_tailscale0")], None, [(ALLOW_REPLICATOR,)]),
+        (
+            REPLICATOR,
+            [rule("route:allow", "any", "any"), rule("allow", "any", "any", end="out")],
+            None,
+            [(ALLOW_REPLICATOR,)],
+        ),
+        (REPLICATOR, [rule("allow", "tcp", "7655", "192.168.1.22")], False, [(ALLOW_REPLICATOR,)]),
+        (REPLICATOR, [rule("deny", "any", "7655")], False, [(ALLOW_REPLICATOR.replace("allow", "prepend allow"),)]),
+        (REPLICATOR, [rule("allow", "tcp", "7655")], False, [()]),  # another firewall
+        (DNS, [], None, [(ALLOW_DNS,)]),
+        (DNS, [rule("deny", "any", "53")], False, []),
+        (DNS, [rule("allow", "udp", "53", "192.168.1.5")], False, []),
+        (DNS, [rule("allow", "any", "any", "192.168.1.21")], None, [(ALLOW_DNS,)]),
+    ],
+)
+def test_which_rules_are_offered(port, rules, has_passed, offered):
+    """`has_passed` is None without a probe."""
+    firewall = FirewallState(filters=True, ufw=Ufw(tuple(rules)))
+    target = Target("pi3", OwnAddress("192.168.1.23", "eth0", HOME), firewall, (port,), {"pi1": "192.168.1.21"})
+    arrivals = [] if has_passed is None else [Arrival(0, port.protocol, port.number, "192.168.1.21", has_passed)]
+    assert [blockage.rules for blockage in judge_incoming(target, {"pi1": arrivals})] == offered
+
+
+def test_a_rule_has_no_more_ports_than_ufw_accepts():
+    ports = [NeededPort(number, "tcp", "", Use.CLIENTS) for number in range(1, 15)]
+    first, second = format_rules("allow", HOME, [*ports, NeededPort(99, "tcp", "", Use.PEERS, first=90)])
+    assert " port 1,2,3,4,5,6,7,8,9,10,11,12,13,14 " in first
+    assert " port 90:99 " in second
