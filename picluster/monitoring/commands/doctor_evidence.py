@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.inventory import Node
 from picluster.errors import OfflineError, PiclusterError, ProvisionError, TrustError
 from picluster.features import load_feature_parts
 from picluster.inventory.files import read_for_nodes
@@ -24,11 +24,14 @@ from picluster.monitoring.doctor.evidence import (
     list_probe_targets,
     parse_examined_node,
 )
+from picluster.monitoring.doctor.network_checks import list_active_firewalls
 from picluster.monitoring.doctor.secret_checks import BACKUP_MARKER, FILES_WITHOUT_BACKUP
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.console import choose_watcher
-from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.calls import send
+from picluster.provision.commands.ssh_session import Session, open_session
+from picluster.provision.firewall.port_test import PortFindings, PortTest
+from picluster.provision.firewall.requests import HasRootWithoutPassword
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, Examine
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
@@ -49,7 +52,12 @@ def gather_cluster_evidence(
     with ThreadPoolExecutor(1) as threads:
         scan = threads.submit(scan_network)
         # Secrets that others may read are not used, so no login is possible then.
-        outcomes = {} if secrets_state.problem else examine_nodes(inventory_path, inventory, nodes, scan.result, quiet=quiet)
+        outcomes: Mapping[str, Outcome[ExaminedNode]] = {}
+        ports = PortFindings()
+        if not secrets_state.problem:
+            with open_session(inventory_path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
+                outcomes = examine_nodes(session, nodes, scan.result)
+                ports = probe_ports(session, [outcome.value for outcome in outcomes.values() if outcome.value])
     return Evidence(
         patients=[outcome.value for outcome in outcomes.values() if outcome.value is not None],
         inventory=inventory,
@@ -62,20 +70,38 @@ def gather_cluster_evidence(
         },
         network=scan.result(),
         keeping=secrets_state,
-        gathered=tuple(
-            part.gather(inventory_path, inventory, secrets_state) for part in load_feature_parts("evidence", Gatherer)
+        gathered=(
+            ports,
+            *(part.gather(inventory_path, inventory, secrets_state) for part in load_feature_parts("evidence", Gatherer)),
         ),
     )
 
 
+def probe_ports(session: Session, patients: Sequence[ExaminedNode]) -> PortFindings:
+    """Test the ports between the nodes as `up` does. That needs root, and `doctor` does not ask for a password for it."""
+    facts = {examined.node: examined.facts for examined in patients}
+    nodes = [node for node in session.inventory.nodes if node.name in facts]
+    rights = send_quietly(session.pool, nodes, HasRootWithoutPassword(), FACTS_TIMEOUT_S)
+    findings = PortTest(session.pool, session.path, session.inventory).run(
+        {name: facts[name] for name, outcome in rights.items() if outcome.value}
+    )
+    skipped = {
+        examined.node: str(rights[examined.node].failure or "sudo needs a password there")
+        for examined in patients
+        if not rights[examined.node].value and list_active_firewalls(examined)
+    }
+    return replace(findings, untested={**findings.untested, **skipped})
+
+
 def examine_nodes(
-    inventory_path: Path, inventory: Inventory, nodes: Sequence[Node], wait_for_scan: Callable[[], Network], *, quiet: bool
+    session: Session, nodes: Sequence[Node], wait_for_scan: Callable[[], Network]
 ) -> Mapping[str, Outcome[ExaminedNode]]:
-    """Examine the nodes in parallel over SSH, and return the outcomes by node name. `quiet` hides the progress.
+    """Examine the nodes in parallel over SSH, and return the outcomes by node name.
 
     `wait_for_scan` waits for the network scan that runs meanwhile. If the scan finds nodes at addresses that the inventory
     lacks, all nodes are examined again, to ask for those addresses by ARP too.
     """
+    inventory = session.inventory
     targets = list_probe_targets(inventory)
     gatherers = load_feature_parts("evidence", Gatherer)
     dhcp_addresses = iter([targets["floating"]])
@@ -91,21 +117,20 @@ def examine_nodes(
             raise ProvisionError(f"its response cannot be read: {error}") from error
         return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in gatherers))
 
-    with open_session(inventory_path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
-        outcomes = session.pool.run_on_each(nodes, examine_node, FACTS_TIMEOUT_S, "examining")
-        first_targets = targets
-        targets = list_probe_targets(inventory, wait_for_scan())
-        if targets == first_targets:
-            return outcomes
-        first_examinations = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
+    outcomes = session.pool.run_on_each(nodes, examine_node, FACTS_TIMEOUT_S, "examining")
+    first_targets = targets
+    targets = list_probe_targets(inventory, wait_for_scan())
+    if targets == first_targets:
+        return outcomes
+    first_examinations = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
-        def examine_again(node: Node, shell: Shell) -> ExaminedNode:
-            """Examine a node a second time, and keep the DHCP offers from its first examination."""
-            examined = examine_node(node, shell)
-            return replace(examined, signs=replace(examined.signs, wishes=first_examinations[node.name].signs.wishes))
+    def examine_again(node: Node, shell: Shell) -> ExaminedNode:
+        """Examine a node a second time, and keep the DHCP offers from its first examination."""
+        examined = examine_node(node, shell)
+        return replace(examined, signs=replace(examined.signs, wishes=first_examinations[node.name].signs.wishes))
 
-        reached = [node for node in nodes if node.name in first_examinations]
-        return outcomes | session.pool.run_on_each(reached, examine_again, FACTS_TIMEOUT_S, "examining")
+    reached = [node for node in nodes if node.name in first_examinations]
+    return outcomes | session.pool.run_on_each(reached, examine_again, FACTS_TIMEOUT_S, "examining")
 
 
 def explain_unreached(outcome: Outcome[ExaminedNode]) -> Unreached:

@@ -1,12 +1,14 @@
 """Problems between machines: duplicate addresses, isolated neighbours, mDNS, firewalls.
 
 Nodes ask each other by ARP: they are in the cluster's network, and the node program runs as root. This machine adds what it
-receives by mDNS. A firewall is inferred from its effect: both agents run, both machines answer ARP, and one agent receives
+receives by mDNS. The controller tests ports as `up` does. A firewall before the agents is inferred from its effect:
+both agents run, both machines answer ARP, and one agent receives
 nothing from the other. Which firewall it is can only be guessed.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -22,6 +24,7 @@ from picluster.discovery.scan.matching import classify_hosts, drop_floating_addr
 from picluster.discovery.scan.mdns_diagnosis import diagnose_mdns
 from picluster.monitoring.doctor.evidence import FIREWALLS, UFW, Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, choose_best_snapshot, for_each_node, good, unknown, warning
+from picluster.provision.firewall.port_test import PortFindings
 from picluster.provision.node_context import file_text_of, is_raspberry_pi
 
 OPEN_PORT_COMMANDS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd --add-port={port}/udp"}
@@ -251,8 +254,9 @@ def check_packet_loss(examined: ExaminedNode, _evidence: Evidence) -> Iterator[F
 
 
 def check_firewall(evidence: Evidence) -> Iterator[Finding]:
-    """Yield a bad finding for each agent that receives no datagrams from some other running agent, or else a good one. Yield
-    nothing with fewer than two running agents."""
+    """Yield a finding for each firewall that blocks a needed port, and for each agent that receives no datagrams from some
+    other running agent. Otherwise yield a good one, if at least two agents run."""
+    port_findings = list(_report_blocked_ports(evidence))
     nodes_with_agent = [examined for examined in evidence.patients if examined.snapshot is not None]
     unheard_peers: dict[str, list[str]] = defaultdict(list)
     for examined, other in permutations(nodes_with_agent, 2):
@@ -263,8 +267,21 @@ def check_firewall(evidence: Evidence) -> Iterator[Finding]:
     for node, others in unheard_peers.items():
         examined = next(examined for examined in nodes_with_agent if examined.node == node)
         yield _report_unheard_peers(evidence, examined, others)
-    if len(nodes_with_agent) > 1 and not unheard_peers:
+    yield from port_findings
+    if len(nodes_with_agent) > 1 and not unheard_peers and not port_findings:
         yield good("all running agents receive datagrams from each other")
+
+
+def _report_blocked_ports(evidence: Evidence) -> Iterator[Finding]:
+    ports = evidence.find_gathered(PortFindings) or PortFindings()
+    for blockage in ports.blockages:
+        report = bad if blockage.is_serious else warning
+        fix = "" if blockage.rules else "Allow these ports for your home network. See picluster docs firewalls"
+        command = evidence.build_root_command(shlex.quote(" && ".join(blockage.rules))) if blockage.rules else ""
+        yield report(blockage.describe(), fix, command, blockage.node)
+    for node, reason in ports.untested.items():
+        command = f"picluster up {evidence.place} --dry-run"
+        yield replace(unknown(f"its ports were not tested: {reason}", "To test them", command), about=node)
 
 
 def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: list[str]) -> Finding:
@@ -275,7 +292,7 @@ def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: li
     inventory = evidence.inventory
     node = inventory.node(examined.node) if inventory is not None else None
     port = node.port if node is not None else "the agents' port"
-    firewalls = _list_active_firewalls(examined)
+    firewalls = list_active_firewalls(examined)
     list_rules = evidence.build_root_command("nft list ruleset")
     if not firewalls:
         return bad(observation, f"Look for a firewall that drops UDP port {port}", list_rules, examined.node)
@@ -296,7 +313,7 @@ def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
     for examined in evidence.patients if snapshot else ():
         reports = {view.name: view.report_of(examined.node) for view in (snapshot.services if snapshot else ())}
         if names := [name for name, report in reports.items() if report and report.find_reason(Code.UNREACHABLE)]:
-            firewall = " and ".join(_list_active_firewalls(examined)) or "Its firewall"
+            firewall = " and ".join(list_active_firewalls(examined)) or "Its firewall"
             ports = {one.name: one.select_running_ports(own.ports) for one in services if (own := reports.get(one.name))}
             numbers = dict.fromkeys(str(port) for name in names for port in ports.get(name) or (80, 443) * (name == DOOR))
             opening = f"allow TCP port {', '.join(numbers)}, and " if numbers else ""
@@ -307,7 +324,7 @@ def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
             yield replace(good("no other node reports a blocked path"), about=examined.node)
 
 
-def _list_active_firewalls(examined: ExaminedNode) -> list[str]:
+def list_active_firewalls(examined: ExaminedNode) -> list[str]:
     """Return the names of the firewalls that are active on the node."""
     active = [name for name in FIREWALLS if (unit := examined.facts.units.get(name)) is not None and unit.active == "active"]
     has_ufw = "ENABLED=yes" in file_text_of(examined.facts, UFW).replace(" ", "").splitlines()
