@@ -231,7 +231,12 @@ def _draw_bottom(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[L
     return _join_side_by_side(left_lines, left_frame, right_lines, right_frame)
 
 
-BOTTOM = Panel(_draw_bottom, lambda _snapshot, _frame: (3, 5, 6, 8, 12, 12, 12, 200))
+def _list_bottom_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
+    """The matrix of links gets its lines before the cards get graphs."""
+    return 3, 5, 6, max(8, min(12, 1 + links.PANEL.heights(snapshot, frame)[-1])), 12, 12, 12, 200
+
+
+BOTTOM = Panel(_draw_bottom, _list_bottom_heights)
 TWO_COLUMN_PANELS = (services.PANEL, cards.PANEL, BOTTOM)
 
 

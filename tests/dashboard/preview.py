@@ -3,7 +3,7 @@
 python -m tests.dashboard.preview nodes     one module of `picluster.dashboard.panels`
 python -m tests.dashboard.preview screen    the whole screen
 python -m tests.dashboard.preview live      live; a digit selects a scene
-python -m tests.dashboard.preview svg       one scene as an SVG
+python -m tests.dashboard.preview svg       docs/pictures/dashboard.svg
 """
 
 import contextlib
@@ -13,7 +13,9 @@ import sys
 from rich.console import Console
 
 from picluster.dashboard import export, live, screen
-from tests.dashboard.example import DEMO_KEYS, SCENES, SILENT, Scenery, show
+from picluster.dashboard.actions import ClusterActions
+from picluster.lights.boards import Wiring
+from tests.dashboard.example import DEMO_KEYS, SCENES, Scenery, past_of, show
 
 
 def preview(what):
@@ -26,7 +28,10 @@ def preview(what):
         with contextlib.suppress(KeyboardInterrupt):
             live.run(scenery.snapshot, scenery)
     elif what == "svg":
-        sys.stdout.write(export.render_svg(SILENT, view=view))
+        scene = SCENES["house-cut"]
+        wirings = {node.name: Wiring() for node in scene.nodes}
+        view = screen.View(keys=ClusterActions.keys, past=past_of(scene), wirings=wirings)
+        sys.stdout.write(export.render_svg(scene, 104, 34, view))
     else:
         show(importlib.import_module(f"picluster.dashboard.panels.{what}").PANEL)
 

@@ -50,7 +50,12 @@ def with_mqtt(state):
 
 HEADLINES = {
     "MOVED pi1 is down. web moved to pi3 in 0.14 s.": [three(), three(ago_s=9e4, pi1=DOWN | {"heard_s": 9e4})],
-    "MOVED pi1 is down. web moved to pi3.": [three(cause="expired"), three(outage_ms=0.4), three(start_ms=None)],
+    "MOVED pi1 is down. web moved to pi3.": [
+        three(cause="expired"),
+        three(pi1=DOWN | {"heard_s": 1.0}),
+        three(outage_ms=0.4),
+        three(start_ms=None),
+    ],
     "MOVED pi1 is cut off. web moved to pi3 in 0.14 s.": [three(pi1={"state": NodeState.NO_QUORUM})],
     "MOVED web moved to pi3.": [three(pi1={}), three(pi1={}, cause="moved", start_ms=900.0)],
     "MOVED pi1 is on standby. web moved to pi3 in 4.2 ms.": [
@@ -148,11 +153,24 @@ def test_a_gap_that_is_longer_than_the_move_does_not_get_its_time():
     assert labels(timeline_after(range(60), snapshot_at, width=36)).endswith("gap pi2")
 
 
+def test_a_time_that_counts_from_a_rivals_claim_is_not_shown():
+    def snapshot_at(second):
+        return seen_at(second) if second < 20 else three(previous="pi2", ago_s=second - 19.9)
+
+    assert labels(timeline_after(range(30), snapshot_at)) == "web pi1 ✕ gap pi3"
+
+
 def test_a_time_without_news_is_no_gap():
     def snapshot_at(second):
         return replace(seen_at(second), observer_fault="no network" if 5 < second < 10 else "")
 
     assert labels(timeline_after(range(15), snapshot_at)) == "web pi1 ? pi1"
+
+
+def test_ten_busy_pis_fit_a_large_screen_with_all_their_links():
+    busy = hearing(replace(ten_apps(), nodes=tuple(node(number) for number in range(1, 11))))
+    drawn = "\n".join(text(draw_screen(busy, 200, 50, View(past=past_of(busy)))))
+    assert (drawn.count(" running  "), drawn.count("if it dies"), drawn.count("╲")) == (1 + 10, 10, 10)
 
 
 def test_the_gap_of_an_app_ends_when_it_answers():

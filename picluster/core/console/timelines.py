@@ -50,7 +50,7 @@ def extend_timeline(
         answered_ns = _find_takeover_ns(move, now_ns) + round(move.start_ms * NS_PER_MS)
         if not timeline or timeline[-1].start_ns <= answered_ns:
             period = Period(min(now_ns, answered_ns), node)
-            timeline = _label_gap(timeline, measure_gap_ms(floating), period.start_ns)
+            timeline = _label_gap(timeline, move.previous, measure_gap_ms(floating), period.start_ns)
     timeline = _append(timeline, period)
     return timeline[max((index for index, old in enumerate(timeline) if old.start_ns < now_ns - KEPT_NS), default=0) :]
 
@@ -76,9 +76,12 @@ def _open_gap(timeline: Timeline, move: MoveView, now_ns: int) -> Timeline:
     return _append(earlier, Period(left_ns, NOBODY))
 
 
-def _label_gap(timeline: Timeline, gap_ms: float | None, end_ns: int) -> Timeline:
-    """Give the last gap the time that was measured for the move, unless the gap began before that move did."""
-    if gap_ms is None or not timeline or timeline[-1].node != NOBODY:
+def _label_gap(timeline: Timeline, previous: str, gap_ms: float | None, end_ns: int) -> Timeline:
+    """Give the last gap the time that was measured for the move, unless the gap began before that move did.
+
+    It did so if another node than `previous` answered last: that one has then claimed the address and never held it.
+    """
+    if gap_ms is None or [period.node for period in timeline[-2:]] != [previous, NOBODY]:
         return timeline
     is_longer = end_ns - timeline[-1].start_ns > gap_ms * NS_PER_MS + NS_PER_S
     return timeline if is_longer else (*timeline[:-1], replace(timeline[-1], gap_ms=gap_ms))

@@ -374,7 +374,7 @@ class ClientView:
     double_ms: float
     """Milliseconds in which two nodes answered, since the start."""
     recent: str = ""
-    """The last result as text: `pi1 → pi3 in 143 ms, 141 of 1,000 requests lost`."""
+    """The last result as text: `pi1 → pi3: no answer for 143 ms, 141 requests lost`."""
 
 
 @frozen_dataclass

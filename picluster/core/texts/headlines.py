@@ -22,6 +22,7 @@ RECENT_S = 60.0
 """How long a move stays in the headline if its previous holder is there."""
 ABSENCE_SLACK_S = 15.0
 """How long before its last heartbeat a node may have given up an address, as it does when it shuts down."""
+AGE_TOLERANCE_S = 0.5
 MOST_NAMES = 4
 ABSENCES = {NodeState.SILENT: "down", NodeState.NO_QUORUM: "cut off", NodeState.LEFT: "stopped"}
 
@@ -76,13 +77,21 @@ def _find_moves(snapshot: ClusterSnapshot, workloads: Sequence[Workload]) -> dic
             continue
         if view.previous == view.holder or not (previous := nodes.get(view.previous)):
             continue
-        # A node that was silent and is there may have been a rival for the address, and then the gap began earlier.
-        is_timed = view.cause != Cause.SILENCE.value or previous.state not in (NodeState.HOLDER, NodeState.READY)
-        move = _Move(view, previous, measure_gap_ms(floating) if is_timed else None)
+        move = _Move(view, previous, None if _may_be_rival(previous, view) else measure_gap_ms(floating))
         if _is_news(move):
             is_app = workload.service is not None and workload.service.run is RunMode.ONCE
             moves[workload.name if is_app else floating.name] = move
     return moves
+
+
+def _may_be_rival(previous: NodeView, move: MoveView) -> bool:
+    """Tell whether a node that lost an address by silence was heard afterwards.
+
+    Then it may only have claimed the address, and the gap began earlier than the new holder has measured.
+    """
+    if move.cause != Cause.SILENCE.value or previous.state in (NodeState.NO_QUORUM, NodeState.STARTING):
+        return False
+    return previous.state is not NodeState.SILENT or (previous.heard_s or move.ago_s) < move.ago_s - AGE_TOLERANCE_S
 
 
 def _is_news(move: _Move) -> bool:

@@ -42,8 +42,8 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 
 
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
-    """Return the panel's useful heights: one line, and the lines of all notices. Both are 0 without notices."""
-    return min(1, len(_list_notices(snapshot))), len(draw_all_notices(snapshot, frame))
+    """Return the panel's useful heights: one line until services and nodes have theirs, then the lines of all notices."""
+    return *[min(1, len(_list_notices(snapshot)))] * 3, len(draw_all_notices(snapshot, frame))
 
 
 PANEL = Panel(_draw, _list_heights)
