@@ -103,7 +103,11 @@ def run(options: WatchOptions) -> int:
 
 def read_wirings(feed: SnapshotFeed) -> dict[str, Wiring]:
     """A witness or an observer need not be a Pi, so it has LEDs only if the inventory says so."""
-    return {node.name: wiring_of(node) for node in feed.inventory.nodes if node.role is Role.MEMBER or node.setting(Wiring)}
+    return {
+        node.name: wiring_of(node)
+        for node in feed.inventory.nodes
+        if node.role is Role.MEMBER or wiring_of(node) != Wiring()
+    }
 
 
 def choose_inventory(named_path: Path | None, run_dir: Path) -> Path | None:
