@@ -23,7 +23,7 @@ from picluster.dashboard.screen import View, draw_screen
 from picluster.errors import KernelError, LabError, PiclusterError
 from picluster.lab.backend import ModeChoice
 from picluster.lab.demo import report as demo_report
-from picluster.lab.demo.keys import BUSY_NOTICE, DemoOperator
+from picluster.lab.demo.keys import DemoOperator
 from picluster.lab.demo.script import SCENES, Director, Scene, SceneResult
 from picluster.lab.demo.work import spread_work
 from picluster.lab.fake_sensors import send_sensor_readings
@@ -168,8 +168,8 @@ def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
             snapshot = operator.snapshot()
-            notices = tuple(notice for notice in snapshot.notices if notice != BUSY_NOTICE)  # it is about this computer
-            screens.append((time.monotonic_ns(), replace(snapshot, notices=notices)))
+            # The first notice names the next key. The others are about this computer, and not for a page.
+            screens.append((time.monotonic_ns(), replace(snapshot, notices=snapshot.notices[:1])))
             director.wait(lambda: False, FRAME_S)
 
     try:

@@ -188,7 +188,7 @@ class DemoOperator:
             (world.hot, "h to cool the hot Pi down"),
             (any(node.state is NodeState.STANDBY for node in snapshot.nodes), "s to end the standby"),
             *(
-                (name == holder, f"{digit} to pull the plug of {name}, which answers at the address web")
+                (name == holder, f"{digit} to pull the plug of {name}, which answers at web")
                 for name, digit in digits.items()
             ),
         )
