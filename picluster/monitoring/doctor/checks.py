@@ -128,9 +128,7 @@ CHECKS: Sequence[Check] = (
     Check("own address", "network", "only mDNS finds a node whose address has changed", network_checks.check_own_address),
     Check("losses", "network", "a lease ends if its renewals are lost", network_checks.check_packet_loss),
     Check("mDNS", "network", "agents use it to find nodes without a fixed address", network_checks.check_mdns),
-    Check(
-        "firewall", "network", "agents that cannot reach each other cannot form a majority", network_checks.check_firewall
-    ),
+    Check("firewall", "network", "votes, copies and clients all need open ports", network_checks.check_firewall),
     Check("clients", "network", "an app's own check bypasses the firewall", network_checks.check_client_ways),
     Check(
         "NetworkManager", "network", "some of its settings remove floating addresses", system_checks.check_network_manager
