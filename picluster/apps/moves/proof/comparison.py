@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import field, replace
 
 from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
@@ -23,6 +23,7 @@ from picluster.apps.moves.proof.observation import (
 )
 from picluster.core.conditions.working import compare_containers
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.texts.amounts import format_duration
 
 STARTING_S = 300.0
 """How long a program may give no answer, or an error, because it is starting."""
@@ -48,6 +49,13 @@ class Finding:
     """This is a sentence, or empty if the thing is as before."""
     patience_s: float = STARTING_S
     """The difference is final when it has lasted this long."""
+    awaited: str = field(default="", compare=False)
+    """The words after "waiting for", if the difference is part of an ordinary start."""
+
+    def describe_progress(self) -> str:
+        """Return the line that is shown while the difference is not final."""
+        patience = f"for up to {format_duration(self.patience_s)}; Ctrl-C undoes the move"
+        return f"waiting for {self.awaited}, {patience}" if self.awaited else f"{self.difference}. Retrying {patience}"
 
 
 def list_doubts(before: Observation) -> list[Finding]:
@@ -121,7 +129,7 @@ def _compare_containers(parts: list[Part], before: Observation, after: Observati
         if isinstance(view, Unknown):
             yield replace(finding, difference=f"the health of {part} is unknown because {view.reason}")
         elif part.name in comparison.broken and view.is_starting:
-            yield replace(finding, difference=f"{part} is still starting", patience_s=STARTING_S)
+            yield replace(finding, difference=f"{part} is still starting", patience_s=STARTING_S, awaited=f"{part} to start")
         elif part.name in comparison.broken:
             yield replace(finding, difference=f"{part} is not working")
         elif old_view and isinstance(view.inside, Unknown):
@@ -131,7 +139,8 @@ def _compare_containers(parts: list[Part], before: Observation, after: Observati
         elif isinstance(view.inside, InsideView) and view.inside.age_s < min(
             STEADY_S, old_view.age_s if old_view else STEADY_S
         ):
-            yield replace(finding, difference=f"{part} has not run for {STEADY_S:.0f} s without a restart")
+            steadily = f"run for {STEADY_S:.0f} s without a restart"
+            yield replace(finding, difference=f"{part} has not {steadily}", awaited=f"{part} to {steadily}")
         else:
             yield finding
 
@@ -157,7 +166,7 @@ def _compare_network(part: Part, questions: PartQuestions, old: InsideView, new:
     for number, protocol in sorted(questions.ports & old.listening):
         port = f"port {number}" if protocol == "tcp" else f"port {number}/{protocol}"
         difference = "" if (number, protocol) in new.listening else f"{part} no longer listens on its {port}"
-        yield Finding(part.app, "port", f"{port} of {part}", difference)
+        yield Finding(part.app, "port", f"{port} of {part}", difference, awaited=f"{part} to listen on {port}")
     for link in (link for link in questions.links if old.links.get(link) is True):
         link_state = new.links.get(link, NOT_ASKED)
         subject = f"whether {part} reaches {link}"
@@ -166,7 +175,8 @@ def _compare_network(part: Part, questions: PartQuestions, old: InsideView, new:
         elif not link.port:
             yield Finding(part.app, "name", subject, "" if link_state else f"{part} can no longer resolve {link}", FAILING_S)
         elif link_state or not (old.links.get(Endpoint(link.host)) is True and new.links.get(Endpoint(link.host)) is False):
-            yield Finding(part.app, "link", subject, "" if link_state else f"{part} no longer reaches {link}")
+            difference = "" if link_state else f"{part} no longer reaches {link}"
+            yield Finding(part.app, "link", subject, difference, awaited=f"{part} to reach {link}")
 
 
 def _compare_answers(entrance: Entrance, questions: Questions, before: Observation, after: Observation) -> Iterator[Finding]:
@@ -190,12 +200,15 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
         kind = "guard" if entrance.is_guarded and old.status in REFUSAL_STATUSES else "route"
         finding = Finding(entrance.app, kind, entrance.name + entrance.path)
     if isinstance(new, Unknown) or not new.is_given:
-        yield replace(finding, difference=f"{entrance.label} responded before, but does not respond at {entrance.new}")
+        difference = f"{entrance.label} responded before, but does not respond at {entrance.new}"
+        yield replace(finding, difference=difference, awaited=f"{entrance.label} to respond at {entrance.new}")
     elif is_same_answer(old, new):
         yield finding
     elif entrance.app not in questions.apps_without_data or (old.status in REFUSAL_STATUSES and new.status < 400):
         difference = f"{entrance.label} returned {old} before, but returns {new} at {entrance.new}"
-        yield replace(finding, difference=difference, patience_s=_choose_patience_s(new, after))
+        patience_s = _choose_patience_s(new, after)
+        awaited = f"{entrance.label} to return {old} instead of {new}" if patience_s == STARTING_S else ""
+        yield replace(finding, difference=difference, patience_s=patience_s, awaited=awaited)
 
 
 def _choose_patience_s(answer: Answer, observation: Observation) -> float:

@@ -128,6 +128,21 @@ def test_a_container_differs_only_if_it_gets_worse(view, words):
 
 
 @cases(
+    "view, beginning",
+    {
+        "starts": (ContainerView(works=False, is_starting=True), "waiting for news/web to start, for up to 5 min"),
+        "has just started": (running(age_s=1.0), "waiting for news/web to run for 5 s"),
+        "port": (running(listening=frozenset({(80, "udp")})), "waiting for news/web to listen on port 80,"),
+        "link": (running(links={LINKS[0]: True, LINKS[1]: False}), "waiting for news/web to reach db:5432"),
+        "fails": (ContainerView(works=False), "news/web is not working. Retrying for up to"),
+    },
+)
+def test_a_slow_start_is_not_shown_as_a_failure(view, beginning):
+    [finding] = [one for one in compare_observations(QUESTIONS, observe(running()), observe(view)) if one.difference]
+    assert finding.describe_progress().startswith(beginning)
+
+
+@cases(
     "view",
     {
         "container": UNKNOWN,

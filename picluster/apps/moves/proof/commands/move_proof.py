@@ -24,7 +24,7 @@ from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_w
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.inventory import Inventory
-from picluster.core.texts.amounts import format_duration, join_with_and
+from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.provision.commands.ssh_session import Session
 
@@ -166,10 +166,7 @@ class Proof:
         ):
             self._shown_findings.add(most_urgent)
             self._shown_s = time.monotonic()
-            show_message(
-                f"{most_urgent.difference}. "
-                f"Retrying for up to {format_duration(most_urgent.patience_s)}; Ctrl-C undoes the move"
-            )
+            show_message(most_urgent.describe_progress())
         return findings
 
     def _probe_new_side(self, entrance: Entrance) -> Answer | Unknown:
