@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from tests.household.history import Fault
 from tests.household.judge import Violation
@@ -34,6 +34,8 @@ WITHOUT_END = ("power", "update", "damage", "storage", "data", "restart")
 BESIDES = ("storage", "data", "restart")
 """Topics whose message comes beside the one that its fault causes anyway."""
 FLAPPING = "(repeatedly)"
+PAST = "had no majority"
+"""Such a message tells of a fault and of its end."""
 
 
 @dataclass(frozen=True)
@@ -52,6 +54,7 @@ class Notification:
 def judge_messages(faults: Sequence[Fault], messages: Sequence[Notification], *, timed: bool = True) -> list[Violation]:
     """Without `timed`, a message may come late."""
     first = list({message.id: message for message in reversed(messages)}.values())[::-1]
+    first = [one for message in first for one in (*[replace(message, resolved=False)] * (PAST in message.title), message)]
     found = [*_repeated(faults, messages), *_ends(first), *_unfounded(faults, first), *_missing(faults, first, timed=timed)]
     return sorted(found)
 

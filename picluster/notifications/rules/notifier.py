@@ -24,6 +24,7 @@ from picluster.notifications.rules.absences import BOOT_S, Absences
 from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
 from picluster.notifications.rules.alert_timers import AlertTimers
 from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment
+from picluster.notifications.rules.late_messages import list_sendable_messages
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
 from picluster.notifications.rules.outage_alerts import (
     Outages,
@@ -289,17 +290,16 @@ class Notifier:
         has_majority = self._majority_since_s is not None
         for receiver, outbox in self.outboxes.items():
             is_first = outbox.is_first(self._start.node, self.peers.turns(receiver, now_s))
-            if attempt := outbox.begin(
-                self.ledger.waiting_for(receiver), now_s, is_first=is_first, has_majority=has_majority
-            ):
-                yield attempt
+            sendable = list_sendable_messages(self.ledger, receiver, has_majority=has_majority)
+            if attempt := outbox.begin(list(sendable), now_s, is_first=is_first, has_majority=has_majority):
+                yield replace(attempt, ids=tuple(one for message in attempt.messages for one in sendable[message]))
 
     def finish_attempt(self, attempt: Attempt, error: str, now_s: float) -> None:
         """Record the result of an attempt, and mark its messages as delivered if `error` is empty."""
         receiver = attempt.receiver.id
         self.outboxes[receiver].finish(attempt, error, self.peers.turns(receiver, now_s), now_s)
         if not error:
-            self.ledger = self.ledger.mark_delivered({message.id for message in attempt.messages}, (receiver,))
+            self.ledger = self.ledger.mark_delivered(attempt.ids, (receiver,))
 
     def _has_unannounced_power_cut(self, report: Report) -> bool:
         return report.untold_cut == self.ledger.entry(POWER).version

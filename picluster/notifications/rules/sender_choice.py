@@ -42,6 +42,8 @@ class Attempt:
     receiver: Receiver
     action: Action
     messages: tuple[Message, ...] = ()
+    ids: tuple[str, ...] = ()
+    """The messages of the ledger that these stand for."""
 
 
 class Outbox:

@@ -10,6 +10,7 @@ from picluster.core.model.events import Severity
 from picluster.notifications.http_requests import prepare_outgoing_message
 from picluster.notifications.rules.ledger import MOST_MESSAGES, Entry, Ledger, Message
 from picluster.notifications.rules.reports import Report, decode_sealed_report, encode_sealed_report
+from picluster.notifications.rules.sender_choice import Action, Attempt
 from tests.household.history import Fault
 from tests.household.message_judge import Notification, judge_messages
 from tests.notifications.rules.house import NAMES, PHONE, WATCHDOG, House
@@ -91,13 +92,14 @@ def test_a_node_whose_agent_rejoins_before_its_notifier_withdraws_its_message():
 @pytest.mark.parametrize("arrives", [True, False])
 def test_a_message_that_was_under_way_at_the_return_has_its_end(arrives):
     house, pi = cut_off("pi3")
-    pi.notifier.outboxes[PHONE.id].hurry()
-    pi.cable, house.loss, house.answer_s = True, 1.0, 10
+    pi.notifier.finish_attempt(Attempt(PHONE, Action.CONNECT), "", house.now_s)
+    house.answer_s = 40
     while not pi.attempts:
         house.run(2)
-    pi.internet, house.loss = arrives, 0.0
+    pi.cable, pi.internet, house.answer_s = True, arrives, 0
     house.run(150)
     alone = ["No majority, pi3 cannot reach pi1 and pi2", "The cluster has a majority again"]
+    alone = alone if arrives else ["The cluster had no majority for a while"]
     assert sorted(house.titles) == sorted(["pi3 is down", "pi3 is back", *alone])
 
 
@@ -125,8 +127,7 @@ def test_a_node_that_boots_withdraws_nothing_that_was_true():
     house.run(60)
     set_internet(house, works=True)
     house.run(90)
-    assert house.titles[0].startswith("No majority")
-    assert house.titles[1] == "The cluster has a majority again"
+    assert house.titles[0] == "The cluster had no majority for a while"
 
 
 def test_one_node_pings_every_minute_as_long_as_there_is_a_majority():

@@ -92,7 +92,10 @@ def test_a_dead_switch_is_told_once_when_it_is_back():
         for pi in house.pis.values():
             pi.cable = cable
         house.run(200)
-    assert [title.partition(",")[0] for title in house.titles] == ["No majority", "The cluster has a majority again"]
+    assert house.titles == ["The cluster had no majority for a while"]
+    assert "The fault lasted 3 min" in house.texts[0]
+    assert "recover" not in house.texts[0]
+    assert not any(message.waiting for pi in house.pis.values() for message in pi.notifier.ledger.messages)
 
 
 @pytest.mark.parametrize("gap_s", [0, 10, 60])
