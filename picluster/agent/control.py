@@ -97,7 +97,9 @@ class ControlServer:
             case requests.SensorReadings(vitals):
                 agent.local_status.receive_vitals(now_ns, vitals)
             case requests.CheckResult():
-                agent.services.record_check(now_ns, request.service, request.problem, passed=request.passed)
+                agent.services.record_check(
+                    now_ns, request.service, request.problem, passed=request.passed, port=request.port
+                )
             case requests.PowerIsOff(node, problem):
                 agent.handle_fencing_result(node, problem)
             case requests.Updating(service, seconds):
@@ -123,6 +125,10 @@ class ControlServer:
                 agent.services.outbox.has_news |= agent.services.rehearsals.receive(now_ns, request)
             case requests.Witnessed():
                 agent.services.outbox.has_news |= agent.services.reachability.receive_own(now_ns, request)
+            case requests.SitesDown(urls):
+                agent.services.outbox.has_news |= agent.services.reporter.receive_down_sites(
+                    now_ns, tuple(urls.splitlines())
+                )
             case _:
                 agent.emit(_convert_to_event(request))
 

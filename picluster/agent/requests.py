@@ -137,6 +137,8 @@ class CheckResult(Request, do="checked"):
     """Empty while the service counts as healthy."""
     passed: bool = True
     """Whether the last check has passed."""
+    port: int = 0
+    """The port that was tried, if only a proxy's settings name it."""
 
 
 class PowerIsOff(Request, do="power-is-off"):
@@ -214,6 +216,12 @@ class Witnessed(Request, do="witnessed"):
     nodes: tuple[str, ...] = ()
     unreached: tuple[str, ...] = ()
     undecided: tuple[str, ...] = ()
+
+
+class SitesDown(Request, do="sites-down"):
+    """Report the URLs of the sites that this node's front door cannot serve, one per line."""
+
+    urls: str = ""
 
 
 class DataKept(Request, do="data-kept"):

@@ -48,6 +48,8 @@ class _CheckState:
     """The time since which a published port leads nowhere, or None."""
     starting_s: float | None = None
     """The time since which the service is starting, or None."""
+    called_port: int = 0
+    """The service's port, if the agent does not know it."""
 
 
 def check_services(
@@ -62,7 +64,23 @@ def check_services(
     tells whether a published port has lost its firewall rules; if that lasts, the service is unhealthy. `run_check` runs one
     check, and returns its problem, or an empty string if it passes.
     """
-    states = [_CheckState(service) for service in services]
+    _run_checks([_CheckState(service) for service in services], run_check, watch, leads_nowhere)
+
+
+def check_called_ports(services: Sequence[Service], watch: AgentClient) -> None:
+    """Like `check_services`, for the services of `picluster.services.health.called_ports`."""
+    from picluster.services.system.health_checks import run_health_check  # noqa: PLC0415  saves memory on a Pi Zero
+
+    states = [_CheckState(service, called_port=service.tcp_port or 0) for service in services]
+    _run_checks(states, run_health_check, watch, lambda _port: False)
+
+
+def _run_checks(
+    states: Sequence[_CheckState],
+    run_check: Callable[[Check], str],
+    watch: AgentClient,
+    leads_nowhere: Callable[[Port], bool],
+) -> None:
     while not watch.ended:
         due_times_s = [
             _check_if_due(state, _fetch_local_report(state.service.name, watch), run_check, leads_nowhere, watch)
@@ -138,7 +156,7 @@ def _check_and_report(
             problem = run_check(replace(check, target=(str(ports[0]),))) if ports else ""
     else:
         return
-    watch.ask(CheckResult(service.name, reported_problem, passed=not problem))
+    watch.ask(CheckResult(service.name, reported_problem, passed=not problem, port=state.called_port))
 
 
 def _report_lost_ports(
@@ -199,6 +217,11 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
         from picluster.services.witness.worker import watch_ways  # noqa: PLC0415  as above
 
         yield CompanionPart("witness", partial(watch_ways, place, watch))
+    if any(service.container and service.container.network.links.calls for service in place.inventory.services):
+        from picluster.services.health.called_ports import add_called_ports, list_proxy_calls  # noqa: PLC0415  as above
+
+        if called_services := add_called_ports(place.inventory, list_proxy_calls(place.inventory)):
+            yield CompanionPart("proxied ports", partial(check_called_ports, called_services, watch))
     if checked_services := [service for service in place.inventory.services if service.check or service.tcp_port]:
         from picluster.services.system.health_checks import run_health_check  # noqa: PLC0415  saves memory on a Pi Zero
         from picluster.services.system.published_ports import PublishedPorts  # noqa: PLC0415  as above

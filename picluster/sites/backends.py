@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, IPAddress, Node
 from picluster.core.model.services import RunMode, Service
-from picluster.sites.settings import Site
+from picluster.sites.settings import Site, Sites
 
 
 @frozen_dataclass
@@ -57,6 +57,16 @@ def list_site_servers(inventory: Inventory, site: Site) -> Iterator[Server]:
                     yield Server(node.name, _format_host(node.address), agent_port(node))
                 else:
                     yield Server(node.name, host_name(node.name), agent_port(node), str(node.address or ""))
+
+
+def list_site_calls(inventory: Inventory, sites: Sites, node: Node) -> Iterator[tuple[str, str, int]]:
+    """Yield each site's service, with the address and port at which this node's HAProxy calls it when it runs here."""
+    services = {service.name: service for service in inventory.services}
+    for site in sites.sites:
+        if service := services.get(site.service or ""):
+            floating = inventory.configuration.find_address(service.address or "")
+            address = floating.address if floating and service.run is RunMode.ONCE else node.address
+            yield service.name, str(address or ""), site.port
 
 
 def _format_host(address: IPAddress) -> str:

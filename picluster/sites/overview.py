@@ -49,11 +49,27 @@ def render_overview_page(
 def _render_site_item(site: Site, count: int, address: IPAddress) -> str:
     """Return the HTML list item of a site, in which HAProxy shows how many of its `count` servers answer."""
     up = f"nbsrv({site.backend})"
+    state = f"%[{up}] of {count} Pis answer" if count > 1 else f'%[{up},bool,iif("answers","does not answer")]'
+    return f'{_begin_site_item(site, address)}%[{up},bool,iif(up,down)]">{state}</small></li>\n'
+
+
+def _begin_site_item(site: Site, address: IPAddress) -> str:
+    """Return the site's list item up to the word `up` or `down`."""
     name = escape(site.key)
     link = escape(site.url.removeprefix("http:"))
     title = f'<a href="{link}">{name}</a>' if site.listen is None else f"<b>{name}</b> {address} port {site.listen}"
-    state = f"%[{up}] of {count} Pis answer" if count > 1 else f'%[{up},bool,iif("answers","does not answer")]'
-    return f'<li>{title}<small class="%[{up},bool,iif(up,down)]">{state}</small></li>\n'
+    return f'<li>{title}<small class="'
+
+
+def read_site_states(page: str, sites: Sites, address: IPAddress) -> dict[str, bool]:
+    """Return by URL whether each site has a working server, from the page as HAProxy has filled it in. Sites that the page
+    does not list are left out."""
+    return {
+        site.url: state == "up"
+        for site in sites.sites
+        for state in ("up", "down")
+        if f'{_begin_site_item(site, address)}{state}"' in page
+    }
 
 
 def _render_dns_hint(sites: Sites, address: IPAddress) -> str:

@@ -1,5 +1,5 @@
 """What the companion does for the front door: it tells each HAProxy whether the services of this node want requests, and the
-HAProxy of this node where the other nodes are."""
+HAProxy of this node where the other nodes are. It tells the agent which sites are down."""
 
 from __future__ import annotations
 
@@ -13,29 +13,59 @@ from pathlib import Path
 from picluster.agent.companion.agent_client import CACHE_S, AgentClient
 from picluster.agent.companion.workers import CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
-from picluster.agent.requests import RestartService
+from picluster.agent.requests import RestartService, SitesDown
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.errors import ControlError
 from picluster.monitoring.web.page_access import is_served_at
-from picluster.sites.backends import agent_port, host_name
+from picluster.services.health.called_ports import add_called_ports
+from picluster.services.worker import check_called_ports
+from picluster.sites.backends import agent_port, host_name, list_site_calls
 from picluster.sites.haproxy import NAMES_PORT
 from picluster.sites.missed_guards import GuardWatch
 from picluster.sites.node_dns import answer_dns_query
+from picluster.sites.outages import SiteOutages
 from picluster.sites.readiness import LEAVING, READY, choose_agent_check_reply
 from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, Sites
 
 STEADY_S = 60.0
+BACKENDS_S = 5.0
+DOWN_BACKENDS_S = 2.0
+FOLLOW_S = 15.0
 LOCALHOST = ip_address("127.0.0.1")
 LOOPBACK = ip_network("127.0.0.0/8")
 
 
 def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionPart]:
     """Yield the companion's thread that answers HAProxy, if the cluster has sites and is not in loopback mode."""
-    if place.inventory.setting(Sites) is not None and place.mode is not Mode.LOOPBACK:
+    if (sites := place.inventory.setting(Sites)) is not None and place.mode is not Mode.LOOPBACK:
         yield CompanionPart("sites", partial(answer_haproxy, place, agent))
+        if called_services := add_called_ports(place.inventory, list_site_calls(place.inventory, sites, place.node)):
+            yield CompanionPart("site ports", partial(check_called_ports, called_services, agent))
         doors = (service for service in place.inventory.services if service.answers_at)
         if any(place.node in place.inventory.candidates(door) for door in doors):
             yield CompanionPart("guards", partial(confirm_guards, place.node.name, agent))
+            yield CompanionPart("backends", partial(report_down_sites, place, sites, agent))
+
+
+def report_down_sites(place: NodeSettings, sites: Sites, agent: AgentClient) -> None:
+    """Tell the agent which sites are down, while this node holds their address."""
+    from picluster.sites.system.backend_probes import probe_backends  # noqa: PLC0415  only clusters with sites need it
+
+    outages = SiteOutages(place.node.name, sites)
+    reported: str | None = None
+    while not agent.ended:
+        pause_s = FOLLOW_S
+        with suppress(ControlError):
+            if outages.follow_holder(agent.get_snapshot()):
+                answers = probe_backends(place.inventory, sites)
+                outages.observe(time.monotonic(), agent.get_snapshot(), answers)
+                pause_s = BACKENDS_S if outages.is_steady else DOWN_BACKENDS_S
+            # A successor's agent knows them in advance, so that a takeover does not look like a recovery.
+            if (down := "\n".join(sorted(outages.down))) or down != reported:
+                agent.ask(SitesDown(down))
+                reported = down
+        agent.rest(CACHE_S)
+        agent.wait(pause_s - CACHE_S)
 
 
 def confirm_guards(node: str, agent: AgentClient, file: Path = Path(GUARDS_CONFIRMED)) -> None:

@@ -7,6 +7,7 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
+from unittest.mock import patch
 
 import pytest
 
@@ -15,6 +16,7 @@ from picluster.inventory import load
 from picluster.inventory.site_users import format_userlist
 from picluster.sites import relay
 from picluster.sites.settings import Sites
+from picluster.sites.system.backend_probes import probe_backends
 from picluster.volumes.system.certificate import make_certificate
 from tests.apps.routes.homes import FRIEND, HASH
 from tests.sites.door import FLOATING, INVENTORY, Door, nodes, visit
@@ -144,3 +146,17 @@ def test_a_drill_learns_whether_a_guarded_program_accepts_connections(door, prog
     replies = (b"HTTP/1.1 503",) if program == "none" else relay.PROBE_ANSWERS
     with RequestProber(ip_address(FLOATING), door.port, 50_000_000, request, replies) as prober:
         door.until(lambda: any(probe.answered_ns for probe in prober.probes(0)), "the door says so")
+
+
+def test_a_port_that_haproxy_does_not_check_is_tried_from_the_sites_address(door):
+    text = f"{INVENTORY}{APP}{SITES}[nodes.pi1]\n".replace("192.168.1.50", FLOATING).replace("192.168.1.60", "127.0.0.60")
+    with patch("ipaddress.IPv4Address.is_loopback", new=False):  # an inventory refuses such addresses
+        inventory = load(text, "home.toml")
+
+    def list_down_sites():
+        return {url for url, is_up in probe_backends(inventory, inventory.setting(Sites), door.port).items() if not is_up}
+
+    assert list_down_sites() == set()
+    door.program.shutdown()
+    door.program.server_close()
+    assert list_down_sites() == {site.url for site in inventory.setting(Sites).sites if site.service == "notes"}

@@ -99,6 +99,7 @@ COVERED = {
     "provision/test_upgrades": "provision/software services/updates volumes backup",
     "reach/test_undone_port": "services/witness services/updates",
     "reach/test_who_reaches_what": "services/systemd services/links apps/compose sites",
+    "reach/test_site_outage": "sites notifications",
     "reach/test_witness": "services/witness sites",
     "screens/test_ten_apps": "core/console core/texts controller/plan monitoring/doctor",
     "services/test_arm_kernel": "volumes/system failover/system",

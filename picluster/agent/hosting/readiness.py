@@ -2,7 +2,7 @@
 
     with a check        it is starting until the check has passed; if that takes longer than `start_s`, it is unwell
     with a TCP port     it is starting until the port accepts a connection, for `start_s` at most
-    with neither        it is starting for a few seconds
+    with neither        likewise, if the companion finds the port that a proxy calls; otherwise for a few seconds
 
 The companion makes the checks (`picluster.services.worker`).
 """
@@ -38,6 +38,7 @@ class Readiness:
     passed_ns: int | None = None
     answers_since_ns: int | None = None
     excused_until_ns: int = 0
+    called_port: int = 0
 
     def resume(self, now_ns: int, check: Check | None) -> None:
         """Note that the service's pause has ended, and ignore failed checks for a short time.
@@ -50,7 +51,7 @@ class Readiness:
         if check is not None:
             self.excused_until_ns = now_ns + 2 * (check.every_s + check.timeout_s) * NS_PER_S
 
-    def record_check(self, now_ns: int, problem: str, *, passed: bool) -> bool:
+    def record_check(self, now_ns: int, problem: str, *, passed: bool, port: int = 0) -> bool:
         """Record the result of a health check, and return whether the service's state may have changed.
 
         `problem` says what is wrong, or is empty, and replaces the stored one. If the check `passed` without a problem, the
@@ -67,6 +68,7 @@ class Readiness:
             self.passed_ns = now_ns
         self.problem = problem
         self.checked_ns = now_ns
+        self.called_port = port or self.called_port
         return is_news
 
     def is_unchecked(self, now_ns: int) -> bool:
@@ -91,11 +93,12 @@ class Readiness:
             return replace(report, for_s=for_s, passed_s=(now_ns - self.passed_ns) / NS_PER_S)
         if check is not None:
             return _replace_state(report, ServiceState.STARTING, Reason(Code.CHECK_PENDING))
-        if service.tcp_port is None:
+        port = service.tcp_port or self.called_port
+        if not port:
             return report if up_s >= STEADY_S else _replace_state(report, ServiceState.STARTING, None)
         if up_s < service.start_s:
-            return _replace_state(report, ServiceState.STARTING, make_reason(Code.PORT_PENDING, service.tcp_port))
-        silent_port = None if self.checked_ns is None else make_reason(Code.PORT_SILENT, service.tcp_port)
+            return _replace_state(report, ServiceState.STARTING, make_reason(Code.PORT_PENDING, port))
+        silent_port = None if self.checked_ns is None else make_reason(Code.PORT_SILENT, port)
         return _replace_state(report, ServiceState.RUNNING, silent_port)
 
 

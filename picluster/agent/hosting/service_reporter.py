@@ -14,6 +14,7 @@ from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
 from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.reasons import NEW_VOLUME, Code
+from picluster.core.conditions.sites import make_site_reason
 from picluster.core.frozen import replace
 from picluster.core.model import messages
 from picluster.core.model.membership import Prospect
@@ -22,6 +23,8 @@ from picluster.core.model.services import RunMode, Service, ServiceReport, Servi
 TRANSITIONAL_STATES = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
 SETUP_NS = 300_000_000_000
 """How long after an edit the executor and the replicator may not know a service yet. `up` may still have to start them."""
+SITES_KEPT_NS = 60_000_000_000
+"""How long a site counts as down without the companion repeating that."""
 
 
 class AddressProspects(NamedTuple):
@@ -56,6 +59,15 @@ class ServiceReporter:
         self._reachability = reachability
         self._wall_s = wall_s
         self._setup_end_ns: int | None = 0
+        self._down_sites: tuple[str, ...] = ()
+        self._down_sites_until_ns = 0
+
+    def receive_down_sites(self, now_ns: int, sites: tuple[str, ...]) -> bool:
+        """Store the companion's report, and return whether peers should be told at once. It never moves an address."""
+        is_news = sites != self._down_sites
+        self._down_sites = sites
+        self._down_sites_until_ns = now_ns + SITES_KEPT_NS
+        return is_news
 
     def expect_new_services(self) -> None:
         """Give the executor time to report on the services of a new inventory, counted from the next verdict."""
@@ -76,7 +88,10 @@ class ServiceReporter:
                 maintained=self._orders.maintained,
                 is_held=is_held,
             )
-            reports[service.name] = self._reachability.judge_report(now_ns, service, report)
+            report = self._reachability.judge_report(now_ns, service, report)
+            if service.answers_at and is_held and self._down_sites and now_ns < self._down_sites_until_ns:
+                report = report.with_state(report.state, *report.reasons, *map(make_site_reason, self._down_sites))
+            reports[service.name] = report
         passed = [name for name, run in self._states.active_runs.items() if run.passed_ns is not None]
         for moves in self._catalog.moves_by_app.values():
             reports |= moves.update_verdict(

@@ -139,7 +139,7 @@ class LocalServices:
             self.orders.apply_orders(ended)
         self._states.update_runs(now_ns, self.catalog.local_services, resumed)
 
-    def record_check(self, now_ns: int, service: str, problem: str, *, passed: bool = True) -> None:
+    def record_check(self, now_ns: int, service: str, problem: str, *, passed: bool = True, port: int = 0) -> None:
         """Record the result of a service's health check, unless the service is paused or does not run. Raises ValueError if
         no such service may run here.
 
@@ -150,7 +150,7 @@ class LocalServices:
         if service in self._paused.since_ns:
             return
         if service in self._states.active_runs and self._states.active_runs[service].record_check(
-            now_ns, problem, passed=passed
+            now_ns, problem, passed=passed, port=port
         ):
             self.outbox.has_news = True
 

@@ -17,6 +17,7 @@ from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.notes import split_wifi_note
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.conditions.sites import mark_down_sites
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
@@ -80,16 +81,20 @@ def take_snapshot(
     """
     builder = _SnapshotBuilder(inventory, peer_reports, silent_ns, elsewhere or {}, listened_ns)
     nodes = tuple(builder.build_node_view(node) for node in inventory.nodes)
+    addresses = tuple(builder.build_address_view(floating) for floating in inventory.configuration.addresses)
+    services = tuple(builder.build_service_view(service) for service in inventory.services)
+    for door in (service for service in inventory.services if service.answers_at):
+        services = mark_down_sites(services, door.name, next((one for one in addresses if one.name == door.address), None))
     return ClusterSnapshot(
         cluster=inventory.cluster,
         clock=clock,
         nodes=nodes,
-        addresses=tuple(builder.build_address_view(floating) for floating in inventory.configuration.addresses),
+        addresses=addresses,
         quorum=builder.build_quorum_view(),
         events=tuple(events),
         notices=tuple(filter(None, (describe_maintenance(nodes), *builder.list_wifi_notices(), *notices))),
         slack_ms=inventory.configuration.timing.slack_ms,
-        services=tuple(builder.build_service_view(service) for service in inventory.services),
+        services=services,
     )
 
 

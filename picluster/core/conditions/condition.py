@@ -38,6 +38,8 @@ class ConditionKind(enum.Enum):
     SERVICE_DEGRADED = "service-degraded"
     """The service runs, but has failed on another node, or is missing on a node on which it should run."""
     SERVICE_WARNING = "service-warning"
+    SITE_DOWN = "site-down"
+    """The reverse proxy at the sites' address has no working backend for a site of the service, or is silent."""
     NODE_NOT_READY = "node-not-ready"
     """One node could not run the service, or does not report it. That may be as intended."""
     OUTDATED = "outdated"

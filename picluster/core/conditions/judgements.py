@@ -102,6 +102,7 @@ REASONS = {
     Code.NOT_CHECKED: _WARNING,
     Code.PORT_SILENT: Judgement(WARNING, UNHEALTHY),
     Code.SHARE_SILENT: Judgement(WARNING, UNHEALTHY),
+    Code.SITE_DOWN: _REMARK,  # the front door only reports it, and the service behind the site has the condition
     Code.USES_DEVICE: _REMARK,
     Code.ONE_COPY: Judgement(WARNING, UNSETTLED),
     Code.COPY_UNDER_WAY: Judgement(WARNING, UNSETTLED),
@@ -148,6 +149,7 @@ KINDS = {
     ConditionKind.SERVICE_DOWN: Judgement(BAD, DEGRADED | UNSETTLED),
     ConditionKind.SERVICE_CHANGING: Judgement(WARNING, DEGRADED | UNSETTLED),
     ConditionKind.SERVICE_DEGRADED: _WARNING,
+    ConditionKind.SITE_DOWN: Judgement(BAD, DEGRADED),
     ConditionKind.NODE_NOT_READY: Judgement(INFO, UNSETTLED),
     ConditionKind.OUTDATED: REASONS[Code.OUTDATED],
     ConditionKind.NO_SUCCESSOR: _WARNING,

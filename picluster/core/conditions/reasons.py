@@ -70,6 +70,7 @@ class Code(enum.Enum):
     NOT_CHECKED = "not-checked"
     PORT_SILENT = "port-silent"
     SHARE_SILENT = "share-silent"
+    SITE_DOWN = "site-down"
     USES_DEVICE = "uses-device"
     ONE_COPY = "one-copy"
     COPY_UNDER_WAY = "copy-under-way"
@@ -149,6 +150,7 @@ SENTENCES = {
     Code.NOT_CHECKED: "it is not checked, since the companion does not run",
     Code.PORT_SILENT: "its port {} does not answer",
     Code.SHARE_SILENT: "the server for the share {} is not responding",
+    Code.SITE_DOWN: "{} is down",
     Code.USES_DEVICE: "it uses {}",
     Code.ONE_COPY: "one copy of its data",
     Code.COPY_UNDER_WAY: "{} gets one: {}",

@@ -12,6 +12,7 @@ from picluster.core.conditions.judgements import REASONS, judge_reasons, make_co
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND, find_older_copy
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, judge_takeover_rehearsal
+from picluster.core.conditions.sites import EVERY_SITE
 from picluster.core.conditions.successors import (
     LAST_MAJORITY,
     Succession,
@@ -31,7 +32,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.core.texts.services import describe_place, describe_takeover, is_well
+from picluster.core.texts.services import describe_down_sites, describe_place, describe_takeover, is_well
 from picluster.core.texts.successor_memory import find_memory_shortages
 from picluster.core.texts.volume_status import advise_on_space
 
@@ -81,6 +82,7 @@ def list_service_conditions(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     for service in snapshot.services:
         for condition in (
             *_check_state(service, snapshot),
+            *_check_sites(service, snapshot),
             *_check_running_service(service, snapshot),
             *_check_backup(service),
             *_check_rehearsals(service),
@@ -135,6 +137,8 @@ def judge_service_severity(service: ServiceView, snapshot: ClusterSnapshot) -> S
     """Return the severity with which the service's line in a table is shown."""
     if is_well(service):
         return INFO
+    if service.down_sites:
+        return BAD
     condition = find_service_failure(service, snapshot)
     return pick_worst(condition.severity if condition else WARNING, judge_reasons(service.running_reasons).severity)
 
@@ -161,6 +165,29 @@ def _check_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
             yield _build_condition(ConditionKind.NODE_NOT_READY, service, f"{service.name}: {report}", [report])
     if outdated := service.outdated_reports:
         yield _build_condition(ConditionKind.OUTDATED, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated)
+
+
+def _check_sites(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
+    """Yield a condition if a site of the service is down. If the service is down too, that explains it."""
+    if not service.down_sites:
+        return
+    door = next(
+        (view for view in snapshot.services if any(node.find_reason(Code.SITE_DOWN) for node in view.nodes)), service
+    )
+    floating = snapshot.find_address(door.address)
+    holder = (floating.holder if floating else None) or "its Pi"
+    own_report = door.report_of(holder)
+    failure = find_service_failure(service, snapshot)
+    if EVERY_SITE in service.down_sites:
+        text = f"Every site is down: the reverse proxy on {holder} does not answer"
+    else:
+        text = f"{describe_down_sites(service)}: the reverse proxy on {holder} reaches no instance of {service.name}"
+    if own_report and own_report.find_reason(Code.OUTDATED):
+        cure = ("That proxy has missed an update. Run", UP_COMMAND)
+    else:
+        cure = _choose_cure(failure.reasons if failure else (), service)
+    is_explained = snapshot.availability_of(service) is Availability.DOWN
+    yield make_condition(ConditionKind.SITE_DOWN, service.app_name, text, *cure, nodes=(holder,), explained=is_explained)
 
 
 def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> Condition:

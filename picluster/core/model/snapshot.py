@@ -69,7 +69,7 @@ class Health(enum.Enum):
     DEGRADED = "degraded"
     """Every address is held, yet something is missing."""
     DOWN = "down"
-    """An address is not held."""
+    """An address is not held, or a site is down."""
 
 
 class Availability(enum.Enum):
@@ -282,6 +282,8 @@ class ServiceView:
     """The nodes whose cards have the latest order to stop or start it."""
     absence: AppMark | None = None
     """The mark that keeps it stopped, if Docker has its app."""
+    down_sites: tuple[str, ...] = ()
+    """Those of its `sites` that have no working backend (`picluster.core.conditions.sites`)."""
 
     @property
     def app_name(self) -> str:
@@ -426,9 +428,12 @@ class ClusterSnapshot:
     def health(self) -> Health:
         """The cluster's overall state, which decides exit codes.
 
-        It is down without a majority or with a vacant address. Otherwise `picluster.core.conditions.judgements` decides.
+        It is down without a majority, with a vacant address, or with a site that is down. Otherwise
+        `picluster.core.conditions.judgements` decides.
         """
         if not self.quorum.is_held or any(floating.holder is None for floating in self.addresses):
+            return Health.DOWN
+        if any(service.down_sites for service in self.services):
             return Health.DOWN
         is_degraded = any(Effect.DEGRADED in judgement.effects for judgement in self._judge_nodes_and_services())
         return Health.DEGRADED if is_degraded else Health.HEALTHY

@@ -26,6 +26,7 @@ def merge_app_parts(decisive: ServiceView, parts: Sequence[ServiceView]) -> Serv
         data=_merge_data_views([part.data for part in parts if part.data]),
         memory_mb=sum(part.memory_mb or 0 for part in parts) or None,
         sites=tuple(site for part in parts for site in part.sites),
+        down_sites=tuple(site for part in parts for site in part.down_sites),
         link=next((part.link for part in sorted(parts, key=lambda part: not part.sites) if part.link), ""),
     )
 

@@ -30,7 +30,13 @@ STATES_BY_RELEVANCE = (
 def is_well(service: ServiceView) -> bool:
     """Tell whether the service runs on all nodes on which it should, and has no reason that makes it unhealthy."""
     needs_care = Effect.UNHEALTHY in judge_reasons(service.running_reasons).effects
-    return bool(service.runs_on) and not (service.stopped or needs_care or _list_missing_instances(service))
+    return bool(service.runs_on) and not (
+        service.stopped or needs_care or service.down_sites or _list_missing_instances(service)
+    )
+
+
+def describe_down_sites(service: ServiceView) -> str:
+    return f"{join_with_and(service.down_sites)} {'are' if service.down_sites[1:] else 'is'} down"
 
 
 def describe_stop(service: ServiceView) -> str:
@@ -53,7 +59,9 @@ def describe_place(service: ServiceView) -> str:
     if running_reports:
         shortest_uptime = format_duration(min(report.for_s for report in running_reports))
         text = f"runs on {join_with_and(service.runs_on)}, up {shortest_uptime}"
-        return _join_unique((text, *service.running_reasons, *(_list_missing_instances(service) or troubled_reports)))
+        sites = [describe_down_sites(service)] if service.down_sites else []
+        reasons_to_show = (reason for reason in service.running_reasons if reason.code is not Code.SITE_DOWN)
+        return _join_unique((text, *sites, *reasons_to_show, *(_list_missing_instances(service) or troubled_reports)))
     decisive = min(service.nodes, key=lambda report: STATES_BY_RELEVANCE.index(report.state), default=None)
     if decisive is None:
         return "runs nowhere: no node reports it"

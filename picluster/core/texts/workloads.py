@@ -106,7 +106,8 @@ def _build_service_workload(snapshot: ClusterSnapshot, service: ServiceView, flo
     reports = {report.node: report for report in service.nodes}
     if condition is not None and condition.kind is ConditionKind.SERVICE_STOPPED:
         return Workload(name, service, floating, STOPPED, condition.severity)
-    if floating is not None and holder is None:
+    has_only_lost_site = service.down_sites and not (condition and condition.severity is Severity.BAD)
+    if has_only_lost_site or (floating is not None and holder is None):
         return Workload(name, service, floating, DOWN, Severity.BAD)
     if condition is not None and (not service.runs_on or (holder in reports and holder not in service.runs_on)):
         affected_nodes = (

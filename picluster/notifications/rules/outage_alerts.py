@@ -10,6 +10,7 @@ from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.services import RECOVER_COMMAND
+from picluster.core.conditions.sites import EVERY_SITE
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory
@@ -28,6 +29,8 @@ TAKEOVER_S = 8.0
 """The message about a node waits so much longer for its services to run elsewhere."""
 BACK_S = 10.0
 SERVICE_DOWN_S = 30.0
+SITE_DOWN_S = 15.0
+"""The node that reports a site as down has waited as long already."""
 DEGRADED_S = 120.0
 NO_AGENT_S = 300.0
 IDLE = (ConditionKind.SERVICE_DOWN, ConditionKind.SERVICE_CHANGING)
@@ -223,12 +226,16 @@ class Outages:
         )
 
     def _judge_service(self, name: str, parts: list[ServiceView], wall_s: float) -> Alert:
-        """Return the alert for an app: it is down, was stopped, fails on some nodes, or runs."""
+        """Return the alert for an app: it or its site is down, it was stopped, fails on some nodes, or runs."""
         key = Topic.SERVICE.key(name)
         runs_on = join_with_and(dict.fromkeys(node for part in parts for node in part.runs_on))
         if idle := self._idle.get(name):
             advice = idle.cure or f"See its log: picluster services logs {idle.services[0]}"
             return Alert(key, f"{name} is down", self._service_down_delay_s(idle), Severity.BAD, idle.text, advice)
+        if site := _conditions_by_app(self._snapshot, ConditionKind.SITE_DOWN).get(name):
+            urls = [url for part in parts for url in part.down_sites]
+            title = "Every site is down" if EVERY_SITE in urls else f"{name} is down"
+            return Alert(key, title, max(SITE_DOWN_S, self._planned_work_delay_s()), Severity.BAD, site.text, site.cure)
         if all(part.stopped for part in parts):
             return Alert(key, f"{name} {describe_stop(parts[0])}", BACK_S)
         degraded = _conditions_by_app(self._snapshot, ConditionKind.SERVICE_DEGRADED).get(name)

@@ -32,6 +32,7 @@ NOT_WELL = (
     ConditionKind.SERVICE_CHANGING,
     ConditionKind.SERVICE_DEGRADED,
     ConditionKind.SERVICE_WARNING,
+    ConditionKind.SITE_DOWN,
     ConditionKind.OUTDATED,
 )
 

@@ -148,7 +148,9 @@ def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceV
     if failure and failure.cure and (not is_part or failure.services[0] == service.name):
         yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
     elif not failure and not is_well(service):
-        warnings = list_conditions_of_kind(snapshot, ConditionKind.VOLUME_SPACE, ConditionKind.SERVICE_WARNING)
+        warnings = list_conditions_of_kind(
+            snapshot, ConditionKind.SITE_DOWN, ConditionKind.VOLUME_SPACE, ConditionKind.SERVICE_WARNING
+        )
         yield from (f"{one.cure[0].lower()}{one.cure[1:]}" for one in warnings if service.name in one.services and one.cure)
     if service.sites:
         yield f"open it: {', '.join(service.sites)}"

@@ -53,6 +53,15 @@ def test_a_start_may_take_start_s_and_later_failures_count_at_once():
     assert check(bench, "refused") is UNWELL
 
 
+def test_without_a_check_or_a_port_it_runs_when_the_port_that_a_proxy_calls_answers():
+    bench = just_started()
+    bench.agent.services.record_check(bench.clock.ns, "home", "", passed=False, port=1880)
+    bench.run(10_000)
+    assert (here(bench).state, here(bench).note) == (STARTING, "its port 1880 does not answer yet")
+    assert check(bench, passed=True) is RUNNING
+    assert here(bench).for_s == 0
+
+
 def test_without_a_check_or_a_port_it_has_to_stay_up():
     bench = just_started()
     assert here(bench).state is STARTING

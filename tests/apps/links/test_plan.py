@@ -13,6 +13,7 @@ from picluster.apps.moves.projects import OldContainer, OldMount, OldNetwork, Ol
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import Port
 from picluster.inventory import load
+from picluster.services.health.called_ports import add_called_ports, list_proxy_calls
 from picluster.services.links.calls import form_groups
 from tests.services.links.homes import OLD as OLD_KEY
 from tests.services.links.homes import write_home
@@ -182,3 +183,19 @@ def test_a_link_to_a_private_port_needs_one_address_for_both(tmp_path, keys, wor
     [decision] = plan_links(path.read_text(), str(path), ["mqtt", "notes"], machine).links
     assert words in decision.text
     assert f"{NEW}:1883" not in decision.text, "the port is closed there"
+
+
+@pytest.mark.parametrize(
+    ("image", "ports", "called"),
+    [("jc21/nginx-proxy-manager", [1880], [1880]), ("jc21/nginx-proxy-manager", [1880, 1881], []), ("a", [1880], [])],
+)
+def test_the_one_port_that_a_proxy_calls_tells_when_an_app_without_ports_answers(tmp_path, image, ports, called):
+    (data := tmp_path / "old data").mkdir()
+    for port in ports:
+        (data / f"{port}.conf").write_text(f'server {{\n  set $server         "flows";\n  set $port           {port};\n}}\n')
+    projects = [make_project("flows"), make_project("gate", mounts=(OldMount(str(data), "/data", False, True),))]
+    files = {"flows": "flows: {image: a, networks: [proxy]}", "gate": f"gate: {{image: {image}, networks: [proxy]}}"}
+    inventory = load(make_plan(tmp_path, projects, files).text, str(tmp_path / "home.toml"))
+    services = add_called_ports(inventory, list_proxy_calls(inventory))
+    assert [service.tcp_port for service in services] == called
+    assert all(service.port_check.at == service.container.network.address for service in services)

@@ -121,6 +121,7 @@ KINDS = {
         (running(Code.DAMAGE_FOUND, "pi2"), WARNING, HEALTHY, "found on pi2. Replace that card or disk soon."),
         (running(Code.HANDOVER, "it moves to pi2"), WARNING, HEALTHY, "wiki: it moves to pi2"),
     ],
+    ConditionKind.SITE_DOWN: [(cluster(everywhere(down_sites=("http://wiki.home/",))), BAD, DOWN, LOG)],
     ConditionKind.NODE_NOT_READY: [
         (cluster(once(pi3=None)), INFO, HEALTHY, "pi3 does not report wiki"),
         (cluster(once(pi3=FULL)), INFO, HEALTHY, "Delete files on that card."),

@@ -32,6 +32,7 @@ FAULT = Answers("bad", "✗", well=False, health="degraded", headline="AT RISK")
 ANSWERS = {
     Code.WORK_DONE: Answers(None, is_one_row=True),
     Code.USES_DEVICE: Answers(None, is_one_row=True),
+    Code.SITE_DOWN: Answers(None, is_one_row=True),  # the service behind the site is judged
     Code.OUTDATED: Answers(health="degraded", headline="AT RISK"),
     Code.ONE_COPY: Answers(headline="AT RISK"),
     Code.COPY_UNDER_WAY: Answers(headline="AT RISK"),

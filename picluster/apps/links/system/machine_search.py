@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Sequence
 
 from picluster.apps.compose.mounts import SYSTEM_PATH
@@ -13,6 +14,9 @@ from picluster.apps.moves.system.docker_host import DockerHost
 SUFFIXES = ("yml", "yaml", "conf", "cfg", "cnf", "ini", "json", "toml", "env", "xml", "properties", "sh")
 FILE_NAMES = (*(f"*.{suffix}" for suffix in SUFFIXES), "*config*", "settings.*", "Caddyfile", "custom.list")
 INCOMPLETE = "//incomplete"
+PROXY_PORT_WORDS = "set $port "
+PROXY_PORT = re.compile(r"\s*set \$port +\d{1,5};\s*")
+PROXY_SERVER = re.compile(r'set \$server +"[A-Za-z][\w.-]*(?=";)')
 SEARCH_SCRIPT = rf"""words=$1; shift
 for path; do
     if [ -f "$path" ]; then
@@ -42,6 +46,7 @@ def search_machine(host: DockerHost, projects: Sequence[OldProject], address: st
         address,
         "172.",
         "host.docker.internal",
+        PROXY_PORT_WORDS,
         *(("localhost", "127.0.0.1") if host_network_containers else ()),
     }
     search_terms |= {
@@ -59,7 +64,18 @@ def search_machine(host: DockerHost, projects: Sequence[OldProject], address: st
     unsearched = list(lines.pop(INCOMPLETE, ()))
     listeners = host.run_script(LISTENERS) if host_network_containers else ""
     listening = {container.id: read_listening_ports(listeners, container.id) for container in host_network_containers}
-    return OldMachine(host.name, address, projects, {path: "\n".join(lines[path]) for path in lines}, unsearched, listening)
+    texts = {path: text for path in lines if (text := join_proxy_target(list(lines[path])))}
+    return OldMachine(host.name, address, projects, texts, unsearched, listening)
+
+
+def join_proxy_target(lines: Sequence[str]) -> str:
+    """Join a file's matching lines. Nginx Proxy Manager has a proxy host's container and port in two, which become one."""
+    port_lines = [line for line in lines if PROXY_PORT.fullmatch(line)]
+    text = "\n".join(line for line in lines if line not in port_lines)
+    if len(port_lines) == 1 and len(PROXY_SERVER.findall(text)) == 1:
+        port = port_lines[0].split()[-1].removesuffix(";")
+        return PROXY_SERVER.sub(rf"\g<0>:{port}", text)
+    return text
 
 
 def read_listening_ports(listeners: str, container_id: str) -> list[int]:
