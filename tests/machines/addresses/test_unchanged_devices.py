@@ -14,7 +14,6 @@ from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.moves import test_one_pi_becomes_three as home
 from tests.machines.moves.test_one_pi_becomes_three import _parts, run_on_old_pi, type_command  # noqa: F401  a fixture
 from tests.machines.support.fresh import fresh, new
-from tests.machines.support.plans import list_planned_changes
 
 pytestmark = [*home.pytestmark, pytest.mark.needs("dnsmasq", "nft")]
 
@@ -178,7 +177,7 @@ def move_back(stage, device):
     with device.living_through("the export of the DNS server", added_s=HANDOVER_S):
         assert f"✓ dns runs on {OLD_PI}" in type_command(stage, f"services export dns --to {OLD_PI}")
     assert "old_address" not in read_keys(stage)["apps"]["dns"]
-    assert list_planned_changes(stage) == []
+    assert "nothing to do in" in type_command(stage, "up")
     with device.living_through("the export of the rest", added_s=HANDOVER_S):
         report = type_command(stage, f"services export {' '.join(apps)} --to {OLD_PI}")
     assert [app for app in apps if f"✓ {app} runs on {OLD_PI}" not in report] == []
