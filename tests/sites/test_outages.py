@@ -16,6 +16,8 @@ from picluster.core.texts.services import is_well
 from picluster.core.texts.survival import judge_survival
 from picluster.inventory import load
 from picluster.notifications.rules.absences import Absences
+from picluster.notifications.rules.alert_timers import AlertTimers
+from picluster.notifications.rules.announcer import Announcer, Moment
 from picluster.notifications.rules.ledger import Ledger
 from picluster.notifications.rules.outage_alerts import Outages
 from picluster.services.health.called_ports import add_called_ports
@@ -101,6 +103,19 @@ def test_a_site_that_is_down_shows_everywhere():
         f"{URL} is down: the reverse proxy on pi1 reaches no instance of photos. See its log: picluster services logs photos"
     ]
     assert list_problem_alerts(snapshot) == [("service:photos", "photos is down")]
+
+
+def test_the_owner_hears_of_it_and_of_its_whole_duration():
+    ledger = Ledger()
+    timers = AlertTimers()
+    for now_s in range(60):
+        snapshot = take(URL) if now_s < 30 else take()
+        timers.observe(Outages(snapshot, HOME, Absences(NODES), (), ledger).generate_alerts(NODES, now_s), now_s, ())
+        announcer = Announcer(ledger, timers, Moment(now_s, now_s, ("phone",), True, ""))
+        announcer.announce()
+        ledger = announcer.ledger
+    assert [(message.at_s, message.resolved) for message in ledger.messages] == [(15, False), (40, True)]
+    assert ledger.messages[1].text == "The fault lasted 45 s."
 
 
 def test_a_silent_proxy_takes_every_site_down():

@@ -62,6 +62,8 @@ class Alert:
     """How much longer its message may wait, since its text is about to change."""
     explains: tuple[str, ...] = ()
     """The keys of problems that its text names as consequences."""
+    unseen_s: float = 0.0
+    """How long the problem had lasted at least before it showed in a snapshot."""
 
     @property
     def is_problem(self) -> bool:

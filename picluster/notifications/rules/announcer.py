@@ -227,7 +227,7 @@ class Announcer:
                 self.ledger.entry(timed.alert.key),
                 severity=timed.alert.severity,
                 group=alerts[0].alert.key,
-                since_s=self._moment.wall_s - (self._moment.now_s - timed.since_s),
+                since_s=self._moment.wall_s - (self._moment.now_s - timed.since_s) - timed.alert.unseen_s,
             )
             for timed in alerts
         ]

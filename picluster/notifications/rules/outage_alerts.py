@@ -23,14 +23,13 @@ from picluster.notifications.rules.absences import Absences, absent_nodes, is_al
 from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic
 from picluster.notifications.rules.ledger import Ledger
 from picluster.notifications.rules.wording import join_sentences
+from picluster.sites.outages import DOWN_S as SITE_DOWN_S
 
 DOWN_S = 10.0
 TAKEOVER_S = 8.0
 """The message about a node waits so much longer for its services to run elsewhere."""
 BACK_S = 10.0
 SERVICE_DOWN_S = 30.0
-SITE_DOWN_S = 15.0
-"""The node that reports a site as down has waited as long already."""
 DEGRADED_S = 120.0
 NO_AGENT_S = 300.0
 IDLE = (ConditionKind.SERVICE_DOWN, ConditionKind.SERVICE_CHANGING)
@@ -235,7 +234,8 @@ class Outages:
         if site := _conditions_by_app(self._snapshot, ConditionKind.SITE_DOWN).get(name):
             urls = [url for part in parts for url in part.down_sites]
             title = "Every site is down" if EVERY_SITE in urls else f"{name} is down"
-            return Alert(key, title, max(SITE_DOWN_S, self._planned_work_delay_s()), Severity.BAD, site.text, site.cure)
+            delay_s = max(SERVICE_DOWN_S - SITE_DOWN_S, self._planned_work_delay_s())
+            return Alert(key, title, delay_s, Severity.BAD, site.text, site.cure, unseen_s=SITE_DOWN_S)
         if all(part.stopped for part in parts):
             return Alert(key, f"{name} {describe_stop(parts[0])}", BACK_S)
         degraded = _conditions_by_app(self._snapshot, ConditionKind.SERVICE_DEGRADED).get(name)
