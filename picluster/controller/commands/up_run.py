@@ -164,6 +164,8 @@ class UpSettings:
     expects_data: bool = False
     """Whether new cards are known to replace earlier ones."""
     is_recovery: bool = False
+    may_add_sites: bool = True
+    """Whether the result names the sites to enter in the router."""
     if_outdated: IfOutdated = IfOutdated.STOP
 
 
@@ -426,6 +428,7 @@ class UpRun:
     def _describe_next_steps(self, report: Report) -> list[str]:
         """Return the last lines of the output: the site names to enter in the router, and the commands to run next."""
         are_sites_ready = report.exit_code == 0 and report.changed and not report.not_moved
+        are_sites_ready = are_sites_ready and self._settings.may_add_sites
         addresses = self._inventory.configuration.addresses
         are_names_known = report.floated and any(floating.leads_to_sites for floating in addresses)
         names = list_manual_dns_entries(self._inventory) if are_sites_ready and not are_names_known else []

@@ -183,6 +183,7 @@ def move_back(stage, device):
     assert [app for app in apps if f"✓ {app} runs on {OLD_PI}" not in report] == []
     assert f"replace them with {OLD_ADDRESS}" in report
     assert f"picluster reset {OLD_PI}" in report
+    assert "Add these names" not in report
     with device.living_through("only the old Pi boots again", added_s=HANDOVER_S):
         for name in stage.names:
             stage.world.cut(name)

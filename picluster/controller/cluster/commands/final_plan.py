@@ -50,7 +50,7 @@ def apply_final_plan(
     """
     session = replace(session, inventory=read_inventory(session.path))
     files = InstalledFiles() if with_edits else fetch_deployed_files(session, settings.installed, own=own)
-    up_run = UpRun(session, replace(settings, installed_files=files))
+    up_run = UpRun(session, replace(settings, installed_files=files, may_add_sites=with_edits))
     up_round = up_run.plan_and_apply(())
     if up_round.report is None:
         show_message("✗ the Pis do not have all of this change yet. To finish it, run: picluster up")
