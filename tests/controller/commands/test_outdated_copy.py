@@ -177,7 +177,7 @@ def test_jobs_with_stored_secrets_change_a_setting_one_after_another(home):
     for lease_ms in (500, 600, 700):
         job = shutil.copytree(home.laptop, home.laptop.with_name(f"job{lease_ms}"))
         (job / "home.toml").write_text(f"{HOME}\n[failover]\nlease_ms = {lease_ms}\n")
-        code, output = home.run(job, "node add pi4")
+        code, output = home.run(job, "node add pi4 --with-edits")
         assert code == 0, output
 
 
