@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
 
 from picluster.agent.install.agent import PART, UNIT
 from picluster.backup.places import TIMER
-from picluster.provision.facts import FactsQuery
+from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
-from picluster.provision.steps import ChangeUnit, Run
+from picluster.provision.steps import ChangeUnit, Restore, Run
 from picluster.services.firewall.install import REMOVE_RULES, RULES
-from picluster.services.install.service_resources import LIST, get_installed_entries
+from picluster.services.install.service_resources import LIST, boot_drop_in_path, get_installed_entries
 
 SLURM_CONTROLLER = "slurmctld.service"
 FORGET_IN_SLURM = (
@@ -44,19 +45,25 @@ def stop_everything(shell: Shell, node: str, unit_files: Iterable[str], who: str
 
     `unit_files` are the names of the files in picluster's `systemd` folders. `who` identifies this controller to the node.
     """
-    entries = get_installed_entries(ask_facts(shell, FactsQuery(stamps=(LIST,))))
+    if changes := plan_retirement(partial(ask_facts, shell), tuple(unit_files)):
+        apply_steps(shell, node, label_steps(changes), (), who, pool.prompts.emit)
+
+
+def plan_retirement(ask: Callable[[FactsQuery], Facts], unit_files: Collection[str]) -> list[Change]:
+    entries = get_installed_entries(ask(FactsQuery(stamps=(LIST,))))
     services = sorted(entry.removeprefix("unit ") for entry in entries if entry.startswith("unit "))
     triggers = [TIMER, *(name for name in unit_files if name.endswith((".path", ".timer")))]
     daemons = [name for name in unit_files if name.endswith(".service") and name != UNIT]
     # Services go first, since the daemons let their requests end; and again last, since the executor may have restarted one.
     units = (*services, UNIT, *triggers, *daemons, *services)
-    facts = ask_facts(shell, FactsQuery(units=tuple(dict.fromkeys(units)), secrets=(RULES,)))
-    changes = [
+    drop_ins = tuple(map(boot_drop_in_path, services))  # these start even a disabled unit
+    facts = ask(FactsQuery(units=tuple(dict.fromkeys(units)), secrets=(RULES, *drop_ins)))
+    changes = [Change(PART, path, "is no longer needed", (Restore(path),)) for path in drop_ins if path in facts.files]
+    changes += [
         Change(PART, name, "must no longer run", (ChangeUnit(name, enabled=False, state="stopped"),))
         for name in units
         if name in facts.units and facts.units[name].load != "not-found"
     ]
     if RULES in facts.files:
         changes.append(Change(PART, "packet rules", "are no longer needed", (Run("sh", "-c", REMOVE_RULES),)))
-    if changes:
-        apply_steps(shell, node, label_steps(changes), (), who, pool.prompts.emit)
+    return changes

@@ -1,17 +1,20 @@
 """Pis come and go while the owner has unapplied edits. Afterwards each Pi is like a fresh card without those edits."""
 
 import random
+import re
 
 import pytest
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.controller.cluster.installed_files import fetch_installed_files
 from picluster.controller.cluster.installed_inventory import WAITING_TABLES, find_installed_services
+from picluster.controller.cluster.retirement import plan_retirement
 from picluster.controller.edits.holdings import Holdings
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.keys import collect_inventory_keys
 from picluster.inventory.stored import read_installed
 from picluster.provision.secrets import open_secrets
+from picluster.provision.software.unit_files import read_unit_files
 from picluster.services.containers.image_choice import EARLIER
 from picluster.services.install.service_files import read_available_service_files
 from tests.controller.keys import table
@@ -124,6 +127,22 @@ def test_a_file_that_was_changed_on_a_pi_does_not_spread(cluster):
     files = cluster.find_installed()[1].contents.files
     assert {name: file.content.decode() for name, file in files.items()} == {name: FILES[name] for name in files} != {}
     assert sorted(files) == ["one.conf", "unit.conf"]
+
+
+def list_started_at_boot(node):
+    drop_ins = (file for path, file in node.files.items() if ".target.d/" in path)
+    wanted = {unit for file in drop_ins for unit in re.findall(r"(?m)^Wants=(.*)", file.content.decode())}
+    return (node.enabled | wanted) - ModelNode("fresh", TRIXIE).enabled
+
+
+def test_a_removed_pi_starts_nothing_at_boot_until_it_is_added_again(cluster):
+    node = cluster.nodes["pi3"]
+    before = list_started_at_boot(node)
+    assert "dnsmasq.service" in before
+    node.apply(plan_retirement(node.answer, tuple(read_unit_files())))
+    assert list_started_at_boot(node) == set()
+    run_up(Edition(cluster.path), cluster.nodes)
+    assert before - list_started_at_boot(node) <= {"wiki.service"}, "only the executor starts that"
 
 
 def test_an_image_that_was_only_pinned_waits(cluster):
