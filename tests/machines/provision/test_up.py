@@ -154,6 +154,7 @@ def test_secrets_stay_where_they_belong(stage: FreshStage) -> None:
     with stage.watched_command_lines() as seen:
         said = stage.picluster("up", "--yes", "--diff", answers=[(YES, "y")] * 3 + [(PROMPT, OTHER)])
     assert any("picluster agent" in line for line in seen), "nobody looked"
+    assert any("picluster.cli.main up" in line for line in seen), "nobody looked at the controller"
     places = {"a command line": "\n".join(seen), "what picluster says": said.text}
     for name in stage.names:
         places[f"the log of {name}"] = stage.world.log(name).read_text(errors="replace")

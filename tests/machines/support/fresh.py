@@ -165,17 +165,18 @@ class FreshStage:
 
     @contextmanager
     def watched_command_lines(self) -> Iterator[set[str]]:
-        """The command lines and environments of all processes of all machines that are seen within the block; complete when
-        it has ended."""
+        """The command lines and environments that are seen within the block, of the Pis' processes and of those that the
+        test has started; complete when it has ended."""
         seen: set[str] = set()
         over = threading.Event()
+        groups = [self.pi(name).group for name in self.names]
 
         def look() -> None:
             while not over.wait(0.002):
-                for process in Path("/proc").glob("[0-9]*"):
+                for pid in _list_descendants().union(*map(list_group_pids, groups)):
                     for what in ("cmdline", "environ"):
                         with suppress(OSError):
-                            seen.add((process / what).read_bytes().replace(b"\0", b" ").decode(errors="replace"))
+                            seen.add(Path(f"/proc/{pid}/{what}").read_bytes().replace(b"\0", b" ").decode(errors="replace"))
 
         watcher = threading.Thread(target=look)
         watcher.start()
@@ -336,6 +337,19 @@ def _unsettled(cluster: ClusterSnapshot, movable: Sequence[str]) -> Iterator[str
 def _is_no_candidate(found: Condition, cluster: ClusterSnapshot) -> bool:
     addresses = [cluster.find_address(view.address) for view in cluster.services if view.name in found.services]
     return all(floating and found.nodes[0] not in floating.candidates for floating in addresses)
+
+
+def _list_descendants() -> set[int]:
+    """Return this process and all that descend from it."""
+    children: dict[int, list[int]] = {}
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            parent = int((process / "stat").read_bytes().rpartition(b") ")[2].split()[1])
+            children.setdefault(parent, []).append(int(process.name))
+    found = [int(Path("/proc/self").readlink().name)]
+    for pid in found:
+        found.extend(children.pop(pid, ()))
+    return set(found)
 
 
 def _command_line(pid: int) -> str:
