@@ -135,6 +135,20 @@ class NodeNotes:
             return (f"not every node has saved the list of volumes, so an app might start empty on a new card: {error}",)
         return ()
 
+    def fetch_unrecorded_volumes(self) -> dict[str, list[str]]:
+        """Return by voter of this run the volumes with data of which it has no record, as with a new card or a new vote.
+
+        Such a voter does not count when the volume is next opened. A voter that no longer answers is left out.
+        """
+        situation = self.now
+        copied = (name for name, volume in collect_used_volumes(situation.asked).items() if volume.is_copied)
+        names = [name for name in copied if situation.latest_record(name).had_data]
+        voters = [node for node in self.planned if node in situation.asked.configuration.voters and node in situation.seen]
+        lacking = [node for node in voters if not situation.seen[node].records.keys() >= {*names}]
+        seen = self.look(lacking) if lacking else {}
+        missing = {node: [name for name in names if name not in holdings.records] for node, holdings in seen.items()}
+        return {node: volumes for node, volumes in missing.items() if volumes}
+
     def _send_needs(
         self,
         holdings_by_node: HoldingsByNode,

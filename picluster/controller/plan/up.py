@@ -472,6 +472,8 @@ class ClusterProvisioner:
             report = self._verification.await_services(report, services, survey.plan, untouched)
         notes = self._edits.notes if self._edits else None
         marking_errors = notes.mark_folders_with_data(has_updated=bool(deployed.endings)) if notes else ()
+        if notes and survey.covers("services"):
+            report = self._verification.await_records(report, notes.fetch_unrecorded_volumes)
         if survey.covers("services"):
             report = self._verification.await_takeovers(report, new)
         if survey.covers("agent"):  # otherwise the nodes may not know of new LEDs or a new button

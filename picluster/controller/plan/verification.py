@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -36,6 +36,8 @@ from picluster.sites.acme.waiting import wait_for_public_certificates
 from picluster.sites.settings import Sites
 
 SETTLING_S = 1.0
+RECORDS_S = 60.0
+"""The holder of a volume compares the voters' records every 30 s."""
 COMPANION_S = 20.0
 """How long a companion may take to start and to open its pins."""
 
@@ -97,6 +99,33 @@ class Verification:
         sites = self._inventory.setting(Sites)
         site = sites.bare_site if sites and any(service.answers_at for service in services) else None
         return f"{site.key} is at {site.url}" if site else ""
+
+    def await_records(self, report: Report, fetch_unrecorded: Callable[[], Mapping[str, Sequence[str]]]) -> Report:
+        """Wait until each voter knows which replicas of the running services are current. Until then, one dead Pi could keep
+        them down. Return the report with a warning for each voter that does not."""
+        if report.failed or report.standing is None or not (unrecorded := fetch_unrecorded()):
+            return report
+        node = next(iter(unrecorded))
+        snapshot = self._cluster.try_snapshot(node)
+        running = {view.name for view in snapshot.services if view.runs_on} if snapshot else set()
+        in_use = {
+            volume.name for service in self._inventory.services if service.name in running for volume in service.volumes
+        }
+        show = self._cluster.make_stage_reporter(node)
+        for _ in self._cluster.make_wait(RECORDS_S):
+            lacking = {voter: names for voter, volumes in unrecorded.items() if (names := sorted(in_use & {*volumes}))}
+            if not lacking:
+                break
+            show("waiting until it knows which replicas are current")
+            self._cluster.pause(SETTLING_S)
+            unrecorded = fetch_unrecorded()
+        self._end_progress(node)
+        warnings = (
+            f"{voter} does not know yet which replicas of {join_with_and(names)} are current, so a failover may have to "
+            "wait for the failed Pi. See picluster doctor"
+            for voter, names in lacking.items()
+        )
+        return replace(report, warnings=(*report.warnings, *warnings))
 
     def await_takeovers(self, report: Report, new: Collection[str]) -> Report:
         """Wait for the first rehearsal of the `new` apps. Return the report with their successors, and with the apps that
