@@ -120,7 +120,8 @@ TARGETS = {
         "services/containers/test_damaged_store.py",
     ),
     "services/witness": Target(
-        "services/witness/ways.py agent/hosting/reachability.py", "services/witness agent/test_reachability.py"
+        "services/witness/ways.py agent/hosting/reachability.py services/health/called_ports.py",
+        "services/witness agent/test_reachability.py agent/hosting/test_readiness.py apps/links/test_plan.py",
     ),
     "old-addresses": Target(
         "services/old_addresses/ports.py controller/old_addresses/commands/handover.py",
@@ -158,7 +159,7 @@ TARGETS = {
     ),
     "sites": Target(
         "sites/acme/rules sites/acme/daemon/renewer.py sites/readiness.py sites/system/front_door_drain.py "
-        "services/install/draining.py sites/missed_guards.py",
+        "services/install/draining.py sites/missed_guards.py sites/outages.py",
         "sites sites/acme",
         "sites/test_front_door.py sites/test_proxying.py",
     ),
