@@ -46,6 +46,7 @@ COVERED = {
     "cluster/test_doctor": "monitoring/doctor",
     "cluster/test_drill": "power monitoring/history",
     "cluster/test_dry_runs": "cli core/console controller/commands",
+    "cluster/test_growth": "controller/cluster controller/commands provision/firewall",
     "cluster/test_history": "monitoring/history",
     "cluster/test_memory": "services/system services/rules",
     "cluster/test_notifications": "notifications core/conditions",
