@@ -11,7 +11,6 @@ import time
 
 import pytest
 
-from picluster.inventory.files import read_inventory
 from picluster.lab.booted.hardware import Hardware
 from picluster.lab.booted.root_system import System, ensure_root_system, repository_directory_of
 from picluster.lab.booted.stock_system import PASSWORD, Card
@@ -139,13 +138,12 @@ class Story:
             self.remove_node(name)
 
     def remove_node(self, name):
-        """First its apps return to the first two Pis, by the steps of the guide."""
+        """First the Pi leaves the apps' `nodes`, as in the guide. `up` says how to move an app that runs there."""
         path = self.stage.desk / "home.toml"
-        for floating in read_inventory(path).configuration.addresses:
-            if name in floating.homes and self.client.find_holder(floating.name) == name:
-                self.owner.types(f"move {floating.name} --to pi1")
         if (text := re.sub(rf'(?m)^(nodes = .*), "{name}"', r"\1", path.read_text())) != path.read_text():
             path.write_text(text)
+            for line in list_advice(self.owner.types("up", codes=(0, 2)).partition("Next:")[0]):
+                self.owner.types(line)
             self.owner.changes("up")
         self.owner.changes(f"node remove {name}")
         self.client.members.remove(name)
