@@ -92,13 +92,18 @@ class LocalCopy:
     """Whether `last` is missing, or was written by another copy or another CI job."""
 
     def choose_newest(self, on_nodes: Iterable[AppliedSettings]) -> AppliedSettings:
-        """Return the newest record. Two copies may have used one number, each while other nodes were off."""
-        records = (*on_nodes, self.last)
+        """Return the newest record. Two copies may have used one number, each while other nodes were off.
+
+        A record without a number is of no run: it is missing, or says what a folder from a backup has.
+        """
+        records = [record for record in (*on_nodes, self.last) if record.serial] or [AppliedSettings()]
         newest = max(records, key=lambda record: (record.serial, record.digests != self.last.digests, len(record.changed)))
         alike = (record for record in records if (record.serial, record.digests) == (newest.serial, newest.digests))
         return replace(newest, copies=dict(sorted(pair for record in alike for pair in record.copies.items())))
 
     def list_unseen(self, newest: AppliedSettings) -> list[str]:
+        if not newest.serial:
+            return []
         names = {**newest.digests, **self.last.digests, **self.own}
         likely_serial = self._estimate_serial(newest)
         return [

@@ -10,7 +10,7 @@ from dataclasses import asdict
 
 import pytest
 
-from picluster.controller.edits.outdated_copies import MOST_COPIES, IfOutdated, read_applied_settings
+from picluster.controller.edits.outdated_copies import MOST_COPIES, AppliedSettings, IfOutdated, read_applied_settings
 from picluster.controller.plan.commands import local_copy
 from picluster.controller.plan.commands.local_copy import APPLIED, LocalFolder
 from picluster.provision.node_context import Material
@@ -163,6 +163,18 @@ def test_a_folder_from_an_old_backup_is_outdated_even_in_its_old_place(pis):
     pis.desk.take_secrets(pis.vault)
     del pis.desk.values["c"]
     assert not pis.desk.up()
+
+
+@pytest.mark.parametrize("edit", [{}, {"a": 1}])
+def test_a_folder_from_a_backup_has_missed_nothing_if_all_cards_are_new(pis, edit):
+    restored = AppliedSettings(digests=read_applied_settings(pis.record).digests)
+    local_copy._store_last(Secrets(pis.laptop.secrets), restored)
+    pis.record = ""
+    pis.laptop.values |= edit
+    assert pis.laptop.up(IfOutdated.CONTINUE)
+    assert read_applied_settings(pis.record).who == "owner@laptop"
+    pis.laptop.values["b"] = 1
+    assert pis.laptop.up()
 
 
 @pytest.mark.parametrize("change", ["moved", "renamed"])
