@@ -107,9 +107,9 @@ class Verification:
             return report
         node = next(iter(unrecorded))
         snapshot = self._cluster.try_snapshot(node)
-        running = {view.name for view in snapshot.services if view.runs_on} if snapshot else set()
+        idle = {view.name for view in snapshot.services if not view.runs_on} if snapshot else set()
         in_use = {
-            volume.name for service in self._inventory.services if service.name in running for volume in service.volumes
+            volume.name for service in self._inventory.services if service.name not in idle for volume in service.volumes
         }
         show = self._cluster.make_stage_reporter(node)
         for _ in self._cluster.make_wait(RECORDS_S):

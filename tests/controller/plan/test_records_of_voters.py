@@ -22,10 +22,11 @@ def wait_for_records(app=COPIED, *, cards=NEW_CARD, arrives_s=30, runs_on=("pi1"
     def look(names):
         return {name: (after if sum(pauses) >= arrives_s else before).seen[name] for name in names}
 
+    service = SimpleNamespace(name="app", runs_on=runs_on)
     cluster = SimpleNamespace(
         inventory=before.asked,
         pool=SimpleNamespace(prompts=SimpleNamespace(watcher=SimpleNamespace(handle_progress=lambda _progress: None))),
-        try_snapshot=lambda _node: SimpleNamespace(services=[SimpleNamespace(name="app", runs_on=runs_on)]),
+        try_snapshot=lambda _node: None if runs_on is None else SimpleNamespace(services=[service]),
         make_stage_reporter=lambda _node: lambda _text: None,
         make_wait=lambda patience_s: Wait(patience_s, pauses.append, lambda: sum(pauses)),
         pause=pauses.append,
@@ -35,8 +36,9 @@ def wait_for_records(app=COPIED, *, cards=NEW_CARD, arrives_s=30, runs_on=("pi1"
     return sum(pauses), report.warnings
 
 
-def test_it_waits_for_the_holders_next_comparison():
-    waited_s, warnings = wait_for_records()
+@pytest.mark.parametrize("runs_on", [("pi1",), None], ids=["it runs", "the new agent does not answer"])
+def test_it_waits_for_the_holders_next_comparison(runs_on):
+    waited_s, warnings = wait_for_records(runs_on=runs_on)
     assert (30 <= waited_s < 33, warnings) == (True, ())
 
 
