@@ -100,6 +100,7 @@ MOVED = {
     "agent.snapshot_diff": "agent.observation.snapshot_diff",
     "agent.system.beside_agent": "agent.system.agent_followers",
     "agent.system.sensors.traffic": "agent.system.sensors.board",
+    "apps.doubts": "apps.needs",
     "apps.links.fates": "apps.links.decisions",
     "apps.links.link_fates": "apps.links.link_decisions",
     "apps.links.port_fates": "apps.links.port_decisions",

@@ -32,11 +32,9 @@ class Weight(enum.IntEnum):
     """The severity of a difference from Docker, for the verdict on its app."""
 
     DOUBTFUL = 1
-    """Something is missing that the program may do without."""
-    MAY_NOT_WORK = 2
-    """Something is missing that programs often depend on, and this one is not known to do without it."""
-    LOSES_DATA = 3
-    DOES_NOT_WORK = 4
+    """It can fail over, but certainly lacks some files or an address that it had with Docker."""
+    LOSES_DATA = 2
+    DOES_NOT_WORK = 3
 
 
 @frozen_dataclass
@@ -117,8 +115,6 @@ class AppSource:
     optional_files: OptionalFiles = OptionalFiles()
     disposable: tuple[str, ...] = ()
     """Patterns of the directories that are left out of its containers' layers."""
-    is_proxy_left_out: bool = False
-    """Whether its Compose file has a reverse proxy that sites replace."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""

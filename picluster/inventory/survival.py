@@ -13,18 +13,13 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
 from picluster.core.texts.amounts import join_first_few
 from picluster.inventory.apps import Weight, apps_of
-from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 
 APP_SURVIVES = "can fail over"
-BUILT_IN_DEVICE = re.compile(
-    r"/dev/(?:(?:dri|dma_heap|snd|mapper)(?:/.*)?|bus(?:/usb)?/?|video[1-9]\d|vc\w+(?:-cma)?|rpivid.*|(?:gpio|i2c-|spidev)[\w.]*"
-    r"|mem|kvm|uinput|uhid|rfkill|ppp|hwrng|(?:loop|watchdog|vhost|cec|fb|mmcblk)[\w-]*)"
-)
-"""Devices of the board or the kernel, which all Pis of one model and set-up have alike."""
+ATTACHED_DEVICE = re.compile(r"/dev/(?:tty[A-Z]\w+|serial.*|hidraw\d+|usb/.+|bus/usb/\d+/\d+)")
+"""Serial ports and single USB devices."""
+DEVICE_FOLDERS = ("/dev", "/dev/bus", "/dev/bus/usb")
 DAEMON_SOCKET = re.compile(r"(?:/var)?/run/.+\.sock")
-CONTAINER_GATEWAY = "10.88.0.1"
-HELPER_IMAGES = ("alpine", "busybox")
-"""Beside another container, these run a script, as for preparing a folder."""
 SPARE_MB = 1_000
 """The least space that a program needs for its data, if it demands some free space besides."""
 
@@ -38,7 +33,8 @@ class AppNeeds:
     """The reason why it may not run beside another app."""
     missing_files: tuple[str, ...] = ()
     """The files without which `up` refuses it, relative to the inventory."""
-    doubts: tuple[str, ...] = ()
+    reservations: tuple[str, ...] = ()
+    """Facts about its data that do not prevent a failover."""
 
 
 def find_app_needs(inventory: Inventory, app: str) -> AppNeeds:
@@ -67,7 +63,7 @@ def required_free_space_mb(images: Iterable[str]) -> int:
 
 
 def can_survive_node_failure(inventory: Inventory, name: str, services: Sequence[Service]) -> bool:
-    """Return whether the named app or service works, can be reached and outlives a dead Pi, judged by the inventory."""
+    """Return whether the named app or service is placed, and has its data, so that it outlives a dead Pi."""
     return not _find_worst_problem(inventory, name, services)
 
 
@@ -87,22 +83,22 @@ def describe_survival(
 ) -> str:
     """Return a line that says whether the named app or service survives a dead Pi, and with what loss, or why not.
 
-    Only a rehearsal can promise more of an app. `obstacle` is a cause of failure that the inventory does not show, and
-    `doubt` a possible one.
+    Whether an app works is left to `up`, which starts and rehearses it. `obstacle` is a cause of failure that the inventory
+    does not show, and `doubt` a possible one.
     """
     app = apps_of(inventory).get(name)
     objection = _find_worst_problem(inventory, name, services, obstacle)
     if doubt:
         objection = f"{objection}. Also, {doubt}" if objection else f"may not work on these Pis: {doubt}"
     if objection:
-        return f"! {name} {'. Also, '.join((objection, *find_app_needs(inventory, name).doubts))}."
+        return f"! {name} {objection}."
     lost_s = find_loss_s(services) if with_loss else 0
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
-    needed_paths = [path for service in services for path in _list_needed_paths(service)]
+    needed_paths = [path for service in services for path in list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
-    doubts = [*_warn_of_written_shares(services), *([app.heaviest[1]] if app and app.heaviest else ())]
-    doubts += find_app_needs(inventory, name).doubts
-    remark = f", but {'. Also, '.join(doubts)}" if doubts else ""
+    reservations = [*_warn_of_written_shares(services), *_warn_of_device_folders(services)]
+    reservations += [*find_app_needs(inventory, name).reservations, *([app.heaviest[1]] if app and app.heaviest else ())]
+    remark = f", but {'. Also, '.join(reservations)}" if reservations else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{remark}."
 
 
@@ -117,7 +113,15 @@ def _warn_of_written_shares(services: Iterable[Service]) -> Iterator[str]:
         yield f"picluster neither copies nor backs up what it writes to {join_first_few(list(paths))}"
 
 
-def _list_needed_paths(service: Service) -> Iterator[str]:
+def _warn_of_device_folders(services: Iterable[Service]) -> Iterator[str]:
+    containers = [service.container for service in services if service.container]
+    sources = {mount.source for container in containers for mount in container.mounts}
+    sources |= {mount.source for container in containers for mount in container.unmanaged_mounts}
+    if folders := sorted(sources.intersection(DEVICE_FOLDERS)):
+        yield f"{folders[0]} has only the devices of the Pi that runs it"
+
+
+def list_needed_paths(service: Service) -> Iterator[str]:
     """Yield the devices, sockets and shares that a node must have for the service, except a container's `COMMON_DEVICES`."""
     container = service.container
     if container is None:
@@ -132,8 +136,8 @@ def _list_needed_paths(service: Service) -> Iterator[str]:
 
 
 def is_attached_device(path: str) -> bool:
-    """Tell whether a path leads to hardware that somebody has connected to one Pi, such as a stick, a camera or a HAT."""
-    return path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES and not BUILT_IN_DEVICE.fullmatch(path)
+    """Tell whether a path leads to hardware that somebody has connected to one Pi, such as a stick or a HAT."""
+    return bool(ATTACHED_DEVICE.fullmatch(path))
 
 
 def describe_survival_of_all(inventory: Inventory) -> list[str]:
@@ -146,7 +150,7 @@ def describe_survival_of_all(inventory: Inventory) -> list[str]:
 
 
 def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Service], obstacle: str = "") -> str:
-    """Return why an app or service does not work, survive a dead Pi, or get visitors; an empty string if it does.
+    """Return why an app or service cannot start or survive a dead Pi; an empty string if nothing is known to prevent it.
 
     The text is the rest of a sentence that begins with the name.
     """
@@ -159,19 +163,7 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
     if paths := find_app_needs(inventory, name).missing_files:
         return f"cannot start yet: it needs {join_first_few(paths)}. Create the missing paths"
     cause = note if weight is Weight.LOSES_DATA else _find_failover_obstacle(inventory, services)
-    if cause:
-        return f"does not survive a dead Pi: {cause}"
-    if app and not is_reached(inventory, services):
-        shared_networks = sorted({network for network, _ in app.hosts if not network.startswith(f"{app.project}_")})
-        proxy = (
-            f"add the proxy of its network {' or '.join(shared_networks)}, "
-            if shared_networks and not app.is_proxy_left_out
-            else ""
-        )
-        has_ports = any(service.container and service.container.network.unmanaged_ports for service in services)
-        lack = "no port and no site open to your LAN" if has_ports else "no port and no site"
-        return f"has {lack}, so it is unreachable. To make it reachable, {proxy}publish a port or add a site"
-    return f"may not work on these Pis: {note}" if weight is Weight.MAY_NOT_WORK else ""
+    return cause and f"does not survive a dead Pi: {cause}"
 
 
 def _find_space_shortage(services: Sequence[Service]) -> str:
@@ -186,48 +178,6 @@ def _find_space_shortage(services: Sequence[Service]) -> str:
     return ""
 
 
-def is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
-    """Tell whether an app has a use: visitors reach it, also by way of another app, or it calls other programs."""
-    images = (part.container.image if part.container else "" for part in parts)
-    roles = {find_known_image(image).role for image in images if program_of(image) not in HELPER_IMAGES}
-    if roles - {ImageRole.DATABASE, ImageRole.STORE} == {ImageRole.CLIENT}:
-        return True
-    if any(_is_reachable_by_clients(part) or (part.container and part.container.network.links.calls) for part in parts):
-        return True
-    return any(_may_call(service, part) for service in inventory.services for part in parts)
-
-
-def _is_reachable_by_clients(service: Service) -> bool:
-    """Return whether clients can reach a service: by a port or a site, or since it is a tunnel."""
-    if service.is_used_by_clients or service.container is None:
-        return service.is_used_by_clients
-    published = service.container.network.unmanaged_ports
-    is_tunnel = find_known_image(service.container.image).role is ImageRole.TUNNEL
-    return is_tunnel or any(not ports.is_loopback and ports.at != CONTAINER_GATEWAY for ports in published)
-
-
-def _may_call(caller: Service, callee: Service) -> bool:
-    """Return whether `caller` calls the container `callee`, or may forward visitors to it.
-
-    A proxy may have its routes in a database, so it counts without naming the callee. So does a server at the callee's
-    address.
-    """
-    if caller.container is None or callee.container is None:
-        return False
-    network = caller.container.network
-    networks = {network_name for network_name, _ in network.links.names}
-    names = {name for network_name, name in callee.container.network.links.names if network_name in networks}
-    is_neighbour = bool(names) or any(host.address == callee.container.network.address for host in network.hosts)
-    known = find_known_image(caller.container.image)
-    gateway_ports = {ports.number for ports in callee.container.network.unmanaged_ports if ports.at == CONTAINER_GATEWAY}
-    if gateway_ports and caller.address == callee.address and caller.app != callee.app:
-        is_neighbour = is_neighbour or known.may_be_proxy or known.role is ImageRole.TUNNEL
-    may_forward = caller.address == callee.address or known.may_be_proxy or known.role is ImageRole.TUNNEL
-    return (is_neighbour and may_forward and _is_reachable_by_clients(caller)) or any(
-        host in names or port in gateway_ports for host, port in network.links.calls
-    )
-
-
 def _find_failover_obstacle(inventory: Inventory, services: Sequence[Service]) -> str:
     """Return why these services cannot fail over and how to cure that, or an empty string if they can. The obstacles are
     voters that cannot lose one, a service with fewer than two possible hosts, a USB stick, and a database without a volume;
@@ -238,7 +188,7 @@ def _find_failover_obstacle(inventory: Inventory, services: Sequence[Service]) -
     for service in services:
         if len(homes := list_possible_hosts(inventory, service)) < 2:
             return _explain_single_host(inventory, service, homes)
-        if sticks := list(filter(is_attached_device, _list_needed_paths(service))):
+        if sticks := list(filter(is_attached_device, list_needed_paths(service))):
             return f"it runs only where {sticks[0]} is plugged in. That Pi must be one of {', '.join(homes)}"
         if service.container and not service.volumes and is_database_without_storage(service.container):
             return f"the database {service.name} has no volume, so it would start empty. Give it one"

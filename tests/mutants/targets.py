@@ -49,7 +49,7 @@ TARGETS = {
     "balance": Target("core/balance.py", "controller/commands/test_balance.py"),
     "slow starts": Target("core/slow_starts.py", "core/test_slow_starts.py"),
     "apps/add": Target(
-        "apps/doubts.py apps/commands/disk_choice.py apps/commands/app_batch.py",
+        "apps/needs.py apps/commands/disk_choice.py apps/commands/app_batch.py",
         "apps/commands/test_check_marks.py apps/commands/test_app_batch.py apps/mounts/test_disks.py",
     ),
     "majority": Target("core/majority.py", "core/test_majority.py"),

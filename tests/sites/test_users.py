@@ -4,7 +4,7 @@ import bcrypt
 import pytest
 
 from picluster.apps.commands.site_plan import SitePlan
-from picluster.apps.routes.decisions import describe_route_decisions, qualify_verdict
+from picluster.apps.routes.decisions import describe_route_decisions
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.files import read_inventory
@@ -129,7 +129,6 @@ def test_each_user_whom_traefik_lets_in_has_the_way_in_that_the_plan_names(path,
     assert [site.https_only for site in inventory.setting(Sites).sites] == [True, True]
     file = path.with_suffix(".secrets") / "anna@old.password"
     assert str(file) in "".join(describe_route_decisions(plan.decisions))
-    assert str(file) in qualify_verdict("✓", plan.decisions)
 
     def install_hash():
         prepare_userlists(path, inventory, print)

@@ -14,12 +14,11 @@ from picluster.apps.commands.image_check import ImageCheck
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.commands.shared_notes import describe_notes_of_one_app
-from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.docker_tools import has_only_tools
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
-from picluster.apps.routes.decisions import describe_route_decisions, qualify_verdict
+from picluster.apps.routes.decisions import describe_route_decisions
 from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
@@ -27,20 +26,30 @@ from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.commands.app_facts import describe_app
 from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import can_survive_node_failure, describe_survival, find_app_needs
 from picluster.services.links.calls import list_distant_partners
 
+TEMPORARY_FILES = ("reset at each start", "/tmp, /var/tmp, /run")  # noqa: S108  this is no path
+
 
 def add_app(
-    path: Path, compose: Path, preset_answers: Mapping[str, str], *, asks: bool, dry_run: bool, as_json: bool
+    path: Path,
+    compose: Path,
+    preset_answers: Mapping[str, str],
+    *,
+    asks: bool,
+    dry_run: bool,
+    as_json: bool,
+    verbose: bool = False,
 ) -> int:
     """Add a Compose file, or the one in a folder, to the inventory at `path`, print a report, and return 0.
 
     With `asks`, the owner is asked for answers that are not preset. The secrets of new sites are written too, and the old
     inventory is kept as a backup. A dry run writes none of these. `preset_answers` are the values of `--set` by name. Unless
-    they have `keep`, the nodes are asked about their disks.
+    they have `keep`, the nodes are asked about their disks. A `verbose` report also quotes the new sections.
     """
     project = ComposeProject(find_compose_file(compose))
     document = read_document(path)
@@ -65,26 +74,18 @@ def add_app(
     verdict = describe_survival(
         after, name, services, obstacle=images.obstacles.get(name, ""), doubt=images.doubts.get(name, "")
     )
+    warnings = find_new_warnings(planned.text, document.text, str(path))
     show_lines(
         f"{path}  now has the app {name} (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
-        *(f"    {line}" for line in planned.sections.splitlines()),
-        *describe_conversion_notes(
-            replace(planned.imported, left=find_new_warnings(planned.text, document.text, str(path)))
-        ),
-        *describe_keep(services if planned.is_keep_chosen else ()),
+        *(f"    {line}" for line in planned.sections.splitlines() if verbose),
+        *describe_app(after, name, TEMPORARY_FILES),
+        *describe_conversion_notes(replace(planned.imported, left=warnings, own=planned.imported.own if verbose else ())),
+        *describe_keep(services if planned.is_keep_chosen else ())[: None if verbose else 1],
         *describe_mounts(decision for decision in planned.folders.decisions if decision.needs_attention),
         *describe_route_decisions(planned.sites.decisions),
         *describe_notes_of_one_app(planned),
-        *(
-            [
-                f"Unlike with Docker, {Difference.TEMPORARY_FILES.description}.",
-                "  For all differences, see: picluster docs compose",
-            ]
-            if backup_file
-            else []
-        ),
         *images.describe_unchecked_images(),
-        qualify_verdict(planned.add_doubts(verdict), planned.sites.decisions),
+        verdict,
     )
     if backup_file:
         removal = [f"To remove it: picluster services remove {name}"]

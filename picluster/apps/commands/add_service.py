@@ -80,8 +80,11 @@ def run(options: AddOptions) -> int:
     from picluster.apps.commands.add_app import add_app  # noqa: PLC0415  recipes need no YAML
     from picluster.apps.compose.project import list_stack_folders  # noqa: PLC0415  as above
 
+    verbose = options.verbose or options.dry_run
     if not options.docker_host and not list_stack_folders(Path(name)):
-        return add_app(path, Path(name), preset_answers, asks=asks, dry_run=options.dry_run, as_json=options.json)
+        return add_app(
+            path, Path(name), preset_answers, asks=asks, dry_run=options.dry_run, as_json=options.json, verbose=verbose
+        )
     from picluster.apps.moves.commands.add_apps import add_apps  # noqa: PLC0415  as above
 
     return add_apps(
@@ -92,7 +95,7 @@ def run(options: AddOptions) -> int:
         asks=asks,
         dry_run=options.dry_run,
         as_json=options.json,
-        verbose=options.verbose or options.dry_run,
+        verbose=verbose,
     )
 
 

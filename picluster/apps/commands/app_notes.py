@@ -7,17 +7,21 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.apps.commands.earlier_import import describe_replaced_services, warn_of_similar_import
-from picluster.apps.commands.planned_app import find_open_port
 from picluster.apps.compose.conversion import ConvertedProject
-from picluster.apps.compose.ports import ADD_A_SITE
-from picluster.apps.mounts.disks import guess_disk
+from picluster.apps.compose.mounts import DOCKER_VOLUMES
+from picluster.apps.compose.ports import PRIVATE_PORT
+from picluster.apps.compose.project import ComposeProject
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.errors import Mistake
+from picluster.core.texts.amounts import join_first_few
+from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.apps import AppSource
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.services.install.seed_archives import is_marked_as_data
+from picluster.services.install.seed_archives import pack_seed_archive
+
+DOCUMENT_SUFFIXES = (".json", ".xml", ".csv")
+"""Mounted files of these types count as data. Unlike a database or a log, they may have to be there at the first start."""
 
 
 def find_new_warnings(text: str, old_text: str, source: str) -> tuple[Mistake, ...]:
@@ -34,53 +38,54 @@ def find_new_warnings(text: str, old_text: str, source: str) -> tuple[Mistake, .
 def list_image_notes(app: str, imported: ConvertedProject, *, is_new: bool) -> Iterator[str]:
     for part, draft in zip(imported.names, imported.services, strict=True):
         known = find_known_image(draft.image)
-        if not known.note:
-            continue
-        if not known.setup_port:
+        numbers = (port.number for port in draft.ports if (port.inside, port.protocol) == (known.setup_port, "tcp"))
+        port = known.setup_port if draft.host_network else next(numbers, 0)
+        if known.note and not known.setup_port:
             yield f"! {app}/{part} {known.note}."
-        elif is_new and (port := find_open_port(draft, known.setup_port)):
+        elif known.note and is_new and port:
             yield f"! {app}/{part} {known.note.replace(f'port {known.setup_port}', f'port {port}')}."
+        elif known.note and is_new:
+            yield f"! {app}/{part} needs port {known.setup_port} for its first-time setup, and does not publish it."
 
 
 def drop_cured_notes(notes: Iterable[Mistake], app: AppSource) -> Iterator[Mistake]:
-    """Yield the notes, without the advice to add a site that `app` has got meanwhile."""
-    remaining_advice = {note.mend for note in app.changed}
-    return (note for note in notes if not note.mend.startswith(ADD_A_SITE) or note.mend in remaining_advice)
+    """Yield the notes, without those on private ports to which `app` has got a site meanwhile."""
+    remaining_keys = {note.key for note in app.changed if note.wrong.startswith(PRIVATE_PORT)}
+    return (note for note in notes if not note.wrong.startswith(PRIVATE_PORT) or note.key in remaining_keys)
 
 
-def list_seed_notes(services: Sequence[Service], inventory: Path, compose: str) -> list[Mistake]:
-    """Return a note for each read-only folder or file of which the Pis get a copy, saying that edits need `picluster up`.
+def list_seed_notes(services: Sequence[Service], inventory: Path, compose: str) -> Iterator[Mistake]:
+    """Yield a note for each read-only folder or file beside the file `inventory`, which says whether `up` copies it.
 
-    What the containers write is data, and gets no note. Nor does a source that is missing beside the file `inventory`.
-    `compose` is the file name that the notes cite.
+    What the containers write is data, and gets no note. `compose` is the file name that the notes cite.
     """
-    sources = dict.fromkeys(seed.source for service in services for seed in service.seeds if seed.read_only)
-    return [
-        Mistake(compose, None, source, "the Pis get a copy of it", "After you edit it on this computer, run picluster up")
-        for source in sources
-        if (inventory.parent / source).exists() and not is_marked_as_data(inventory.parent / source)
-    ]
+    for source in dict.fromkeys(seed.source for service in services for seed in service.seeds if seed.read_only):
+        try:
+            if pack_seed_archive(inventory.parent / source, read_only=True):
+                fix = "After you edit it on this computer, run picluster up"
+                yield Mistake(compose, None, source, "the Pis get a copy of it", fix)
+        except PiclusterError as error:
+            yield Mistake(compose, None, source, f"it is not copied because {error}", "Use picluster services copy")
 
 
 def describe_local_data(
     inventory: Inventory,
+    project: ComposeProject,
     imported: ConvertedProject,
     replaced: Mapping[str, Service],
     placed_folders: Mapping[str, str],
 ) -> Iterator[str]:
-    """Yield notes for an app from a local folder: which disks are copied, and whether it gets an earlier import's data.
+    """Yield notes for an app from a local folder: which data is copied or missing, and whether it continues an import.
 
     `replaced` are the earlier import's services that the app replaces; if there are none, a similar import is warned of.
     """
-    yield from _describe_copied_disks(imported, placed_folders)
+    origins = (volume.origin for volume in imported.volumes if volume.folder not in placed_folders)
+    if paths := [path for path in origins if path.startswith("/") and not path.startswith(DOCKER_VOLUMES)]:
+        yield f"These must fit on its Pis: {', '.join(paths)}. To leave one on a NAS, add it to the app's shares."
     if replaced:
         yield from describe_replaced_services(replaced)
-    else:
-        yield from warn_of_similar_import(inventory, imported)
-
-
-def _describe_copied_disks(imported: ConvertedProject, placed_folders: Mapping[str, str]) -> Iterator[str]:
-    """Yield lines on the folders of disks that go into the app's volume. Those in `placed_folders` have another place."""
-    if paths := [one.origin for one in imported.volumes if guess_disk(one.origin) and one.folder not in placed_folders]:
-        yield f"These go into its volume, are replicated and backed up, and must fit on its Pis: {', '.join(paths)}"
-        yield f'  To leave one on a NAS, add it to shares, as in shares = ["{paths[0]}"]'
+        return
+    documents = (path for path in imported.data_sources if path.endswith(DOCUMENT_SUFFIXES))
+    if paths := sorted(path for path in documents if project.files.is_file(path) is None):
+        yield f"! It mounts {join_first_few(paths)}, which this computer does not have."
+    yield from warn_of_similar_import(inventory, imported)

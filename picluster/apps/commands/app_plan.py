@@ -32,7 +32,6 @@ from picluster.apps.compose.conversion import ConvertedProject, propose_stack_na
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
-from picluster.apps.compose.network import list_external_networks
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.docker_tools import leave_out_tools
@@ -42,22 +41,22 @@ from picluster.apps.recipes.commands.keep_choice import choose_keep
 from picluster.apps.routes.reading import read_routes
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import format_relative_path
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
-from picluster.inventory.survival import find_app_needs, is_reached
+from picluster.inventory.survival import find_app_needs
 from picluster.inventory.toml.writer import write_section
 from picluster.services.links.calls import describe_links, warn_of_open_links
+from picluster.services.links.peers import get_network
 from picluster.volumes.inventory import EVERY_WRITE
 
 SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port")
 """The names that `--set` accepts for an app."""
 GENERIC_SERVICE_NAMES = ("app", "server", "web", "main")
 """Service names that are too general to name an app."""
-DOCUMENT_SUFFIXES = (".json", ".xml", ".csv")
-"""Mounted files of these types count as data. Unlike a database or a log, they may have to be there at the first start."""
 
 
 def check_answers(preset_answers: Mapping[str, str]) -> None:
@@ -123,9 +122,9 @@ def plan_app(
     fetch_ports = partial(_find_exposed_ports, imported, facts)
     sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
     without_sites = load_with_usable_address(new_text, path, name)
-    sites.add_to_plan(is_reached=is_reached(without_sites, services_named(without_sites, name)))
+    sites.add_to_plan(is_reached=any(map(_is_reached, services_named(without_sites, name))))
     notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
-    notes += () if facts.origin else describe_local_data(inventory, imported, replaced, places)
+    notes += () if facts.origin else describe_local_data(inventory, project, imported, replaced, places)
     notes += (*warn_of_much_data(data_bytes or 0), *list_image_notes(name, imported, is_new=not facts.origin))
     notes += warn_of_late_saving(name, project, imported, ProjectFolder(path.parent), facts.read_file)
     after = load(plan.text, str(path))
@@ -135,8 +134,12 @@ def plan_app(
     seed_notes = list_seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*drop_cured_notes(imported.changed, apps_of(after)[name]), *seed_notes))
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
-    planned = replace(planned, is_keep_chosen="keep" not in presets and not find_earlier_keep(replaced))
-    return _add_project_facts(planned, project, has_data=bool(replaced))
+    return replace(planned, is_keep_chosen="keep" not in presets and not find_earlier_keep(replaced))
+
+
+def _is_reached(service: Service) -> bool:
+    network = get_network(service)
+    return service.is_used_by_clients or bool(network.links.names) or any(not ports.at for ports in network.unmanaged_ports)
 
 
 def _build_conversion_target(
@@ -150,16 +153,6 @@ def _build_conversion_target(
         home=guess_home(inventory, presets),
         subnet=inventory.subnet,
         address=presets.get("address", ""),
-    )
-
-
-def _add_project_facts(planned: PlannedApp, project: ComposeProject, *, has_data: bool) -> PlannedApp:
-    """Return the plan with what `add_doubts` needs. If the Pis already have the app's data, no file of it is missing."""
-    documents = (path for path in planned.imported.data_sources if path.endswith(DOCUMENT_SUFFIXES) and not has_data)
-    return replace(
-        planned,
-        external_networks=list_external_networks(project.merged_document, project.variables),
-        missing_documents=sorted(path for path in documents if project.files.is_file(path) is None),
     )
 
 

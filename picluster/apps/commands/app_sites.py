@@ -38,8 +38,8 @@ class AppSites:
         """Add a site to the plan for each route of the app, or record why the route stays closed.
 
         If nothing else leads to the app, the owner is asked for a site's name. Raises PiclusterError for a wrong answer.
-        `is_reached` says that the app can be reached without a site, and suppresses that question. The outcomes go into the
-        plan's `decisions`.
+        `is_reached` says that the app has an open port or a network with other apps, and suppresses that question.
+        The outcomes go into the plan's `decisions`.
         """
         routes = self._collect_app_routes()
         names = self.given.get("site", "").replace(",", " ").split()

@@ -185,7 +185,6 @@ def _read_app(
     site_ports = tuple((service, port) for service, port in _list_site_targets(content) if service.partition("/")[0] == name)
     target = replace(target, main=table.read_string("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=read_images_beside(table.findings.source), part_images=_read_image_overrides(keys))
-    target = replace(target, has_run="from" in keys or "old_address" in keys)
     if any("network" in part or "options" in part for part in _list_sections(keys, "services")):
         target = replace(target, has_network_changes=True)
     try:
@@ -318,21 +317,25 @@ def _preview_changes(container: Container, keys: object) -> Container:
 
 
 def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
-    """Yield each reason why the app may not work or fail over on the Pis, as its severity and its text."""
+    """Yield each reason why the app cannot start or fail over on the Pis, as its severity and its text."""
     yield from draft.imported.weighed
     yield from warn_of_single_node_folders(draft.folders)
     yield from ((Weight.DOES_NOT_WORK, clash) for clash in describe_port_clashes(draft.imported.services))
     for service in draft.imported.services:
-        added_mounts = str(sections["services", service.name].get("volumes"))
-        if service.name not in draft.imported.without_socket or "docker.sock" in added_mounts:
-            continue
-        if problem := explain_docker_tool(service.image):
-            yield Weight.DOES_NOT_WORK, problem
         known = find_known_image(service.image)
-        if len(draft.imported.services) == 1 and known.role is ImageRole.SOCKET_PROXY:
+        added_mounts = str(sections["services", service.name].get("volumes"))
+        if "docker.sock" in added_mounts or any(mount.path.endswith(".sock") for mount in service.mounts):
+            continue
+        has_lost_socket = service.name in draft.imported.without_socket
+        if known.instead and has_lost_socket:
+            yield Weight.DOES_NOT_WORK, explain_docker_tool(service.image)
+        elif len(draft.imported.services) > 1:
+            continue
+        elif known.role is ImageRole.SOCKET_PROXY and has_lost_socket:
             yield Weight.DOES_NOT_WORK, "it only forwards Docker's socket, which nodes do not have"
-        weight = Weight.DOUBTFUL if known.works_without_docker else Weight.MAY_NOT_WORK
-        yield weight, f"{service.name} has no Docker socket here. Check whether it works without one"
+        elif known.instead not in ("", "sites"):  # a proxy can have its routes in files
+            problem = f"{program_of(service.image)} manages Docker, which nodes do not run"
+            yield Weight.DOES_NOT_WORK, f"{problem}. Instead, use {known.instead}"
 
 
 def explain_docker_tool(image: str) -> str:
@@ -539,7 +542,6 @@ def _build_app_source(
         },
         optional_files=project.summarize_optional_files(imported),
         disposable=draft.disposable,
-        is_proxy_left_out=any(find_known_image(image).instead == "sites" for image in project.left_out.values()),
     )
 
 

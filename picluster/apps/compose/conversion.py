@@ -97,7 +97,7 @@ def convert_document(
     Raises InventoryError with all mistakes of the file, or if nothing in it can be imported. `variables` fill in each
     `${NAME}`, and their `COMPOSE_PROJECT_NAME` overrides the project's name.
     """
-    notes = ConversionNotes(document, variables, is_app=target.is_app, has_run=target.has_run)
+    notes = ConversionNotes(document, variables, is_app=target.is_app)
     stack = Stack(notes, files, target)
     top = Section(notes, document.content)
     top.skip("version")
@@ -120,7 +120,7 @@ def convert_document(
         draft = ServiceDraft(stack.service_names[name])
         read_service(name, section, draft, stack)
         add_hosts(name, section, draft, stack)
-        note_docker_addresses(section, draft)
+        note_docker_addresses(section, draft, stack)
         _report_unprintable_option(section, draft, notes)
         drafts.append(draft)
     by_name = dict(zip(services, drafts, strict=True))
@@ -259,7 +259,6 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
                 section.path_of("network_mode"),
                 f"picluster does not support the network {network}",
                 "It now uses the default network",
-                Weight.DOUBTFUL,
             )
         return True
     section.skip(*section.keys)

@@ -105,8 +105,6 @@ class ConversionTarget:
     """The list of images, with what they declare."""
     part_images: Mapping[str, str] = field(default_factory=dict)
     """The images that the inventory sets, by service of the Compose file."""
-    has_run: bool = False
-    """Whether Docker has run the app with these files. Its empty variables then cast no doubt."""
 
 
 @frozen_dataclass

@@ -140,8 +140,6 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
         if value is None:
             fix = f"Add a line {name}=… to .env, or to the service's environment"
             stack.notes.add_unsupported(path, "Compose takes its value from your shell", fix)
-            if weight := stack.notes.unset_weight:
-                stack.notes.verdict_warnings.append((weight, f"{name} has no value. {fix}"))
         elif not VARIABLE.fullmatch(name):
             stack.notes.add_unsupported(path, "this is not a variable name", "Use letters, digits and underscores")
         elif set(value) & set("\r\0"):

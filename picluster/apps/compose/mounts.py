@@ -233,7 +233,7 @@ def _register_docker_volume(stack: Stack, source: str, target: str, path: KeyPat
         return stack.register_volume(declared.path, source, declared.path, folder=source)
     if declared is None:
         return stack.register_volume(f"{path[1]}{target}", f"{path[1]}-{posixpath.basename(target)}", known=False)
-    if declared.external:
+    if declared.external and not stack.target.is_app:  # `add` lets apps share a volume
         stack.notes.add_difference(("volumes", source), "it becomes a volume private to these services", SHARING_ADVICE)
     return stack.register_volume(f"{DOCKER_VOLUMES}/{declared.name}/_data", source, folder=source)
 
@@ -258,7 +258,7 @@ def _add_relative_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields
     is_in_app_folder = stack.target.is_app and source[0] not in "/~"
     if is_file is False and SETTINGS_FILE_NAME.fullmatch(target):
         fix = "If Docker created it because a file was missing, replace it with that file"
-        stack.notes.add_difference(path, f"the folder {source} is mounted as {target}", fix, Weight.DOUBTFUL)
+        stack.notes.add_difference(path, f"the folder {source} is mounted as {target}", fix)
     if is_folder or (is_in_app_folder and (is_binary or (DATA_FILE_NAME.fullmatch(source) and not read_only))):
         _add_data_mount(draft, stack, path, fields)
     elif is_file is None:
@@ -324,7 +324,7 @@ def _add_absolute_mount(
         _add_share_mount(draft, node_mount)
     elif folder := _find_docker_folder(source, read_only=read_only):
         problem = f"nodes run Podman and do not have {folder}"
-        notes.add_unsupported(path, problem, "Podman uses /var/lib/containers", Weight.DOUBTFUL)
+        notes.add_unsupported(path, problem, "Podman uses /var/lib/containers")
     elif source == "/etc/timezone":
         notes.add_difference(path, "Debian 13 has no /etc/timezone", "The container gets the Pi's time zone anyway")
         draft.container = replace(draft.container, time_zone="local")

@@ -101,8 +101,7 @@ def _read_endpoint(network: Section, new_address: str, stack: Stack, *, is_lan: 
             "If the programs' own settings contain that address, replace it with the container's name. Then delete "
             "ipv4_address"
         )
-        weight = None if stack.target.has_run else Weight.DOUBTFUL  # `add --from` searches those settings
-        stack.notes.add_difference(place, f"no container is at {old_address} any more", fix, weight)
+        stack.notes.add_difference(place, f"no container is at {old_address} any more", fix)
     is_home_certain = is_at_home and home is not None and home.prefixlen > 16  # without a subnet, the /16 is a guess
     if old_address and not is_lan and not is_home_certain:
         stack.new_addresses[old_address] = new_address
@@ -134,12 +133,6 @@ def _note_network_options(network: Section) -> None:
 def _peek_networks(document: Document, variables: Mapping[str, str]) -> dict[str, Section]:
     top = Section(ConversionNotes(document, variables), {"networks": document.content.get("networks")})
     return top.read_sections("networks")
-
-
-def list_external_networks(document: Document, variables: Mapping[str, str]) -> frozenset[str]:
-    """Return Docker's names of the networks that the file expects another to create."""
-    networks = _peek_networks(document, variables).items()
-    return frozenset(network.read_text("name") or key for key, network in networks if network.read_flag("external"))
 
 
 def find_port_address(service: str, stack: Stack) -> str:
@@ -176,7 +169,7 @@ def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str],
             stack.notes.add_unsupported(network.path_of("driver"), problem, "Use the floating address")
         elif driver not in (None, "bridge", "overlay", "default"):
             problem = f"picluster does not support the network driver {driver}"
-            stack.notes.add_unsupported(network.path_of("driver"), problem, "It is now an ordinary network", Weight.DOUBTFUL)
+            stack.notes.add_unsupported(network.path_of("driver"), problem, "It is now an ordinary network")
         if network.read_flag("internal") and stack.target.is_app:
             stack.internal_networks.add(docker_names[key])
         elif network.read_flag("internal"):
@@ -244,10 +237,10 @@ def _list_address_settings(draft: ServiceDraft) -> dict[KeyPath, str]:
     }
 
 
-def note_declared_addresses(section: Section, draft: ServiceDraft, stack: Stack) -> None:
+def note_docker_addresses(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Note each address of a network's `ipam` that is no container's, and so not translated: mostly the gateway.
 
-    Docker's usual networks are left to `note_docker_addresses`.
+    In `dns` and `extra_hosts`, Docker's default networks count too, unless the home's network has the address.
     """
     subnets = []
     for network in (
@@ -258,21 +251,12 @@ def note_declared_addresses(section: Section, draft: ServiceDraft, stack: Stack)
         for pool in (pool for pool in network.read_section("ipam").read_entries("config") if isinstance(pool, Section)):
             with suppress(ValueError):  # it is for IPv6
                 subnets.append(IPv4Network(pool.read_text("subnet") or "", strict=False))
-    for place, text in _list_address_settings(draft).items() if subnets else ():
-        for address in ANY_ADDRESS.findall(text):
-            is_handled = address in stack.new_addresses or DOCKER_ADDRESS.match(address) or address.startswith("10.88.")
-            if _is_in_networks(address, subnets) and not is_handled:
-                problem = f"{address} is in a Docker network"
-                weight = None if "/" in address else Weight.DOUBTFUL
-                section.notes.add_difference((*section.path, *place), problem, NEW_NETWORK, weight)
-
-
-def note_docker_addresses(section: Section, draft: ServiceDraft) -> None:
-    """Record a note for each setting with an address of Docker's networks, 172.16.0.0/12, which the Pis do not use."""
     for place, text in _list_address_settings(draft).items():
-        if match := DOCKER_ADDRESS.search(text):
-            problem = f"{match[0]} looks like an address in a Docker network"
-            section.notes.add_difference((*section.path, *place), problem, NEW_NETWORK)
+        for address in ANY_ADDRESS.findall(text):
+            is_default = place[0] in ("dns", "extra_hosts") and DOCKER_ADDRESS.match(address)
+            is_kept = _is_in_networks(address, filter(None, (IPv4Network(CONTAINERS), stack.target.home)))
+            if (is_default or _is_in_networks(address, subnets)) and not is_kept and address not in stack.new_addresses:
+                section.notes.add_difference((*section.path, *place), f"{address} is in a Docker network", NEW_NETWORK)
 
 
 def add_hosts(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:

@@ -15,14 +15,12 @@ from picluster.core.model.containers import (
     Namespaces,
     Ulimit,
 )
-from picluster.inventory.apps import Weight
 from picluster.services.containers.limits import parse_megabytes
 from picluster.services.containers.name_server import ADDRESS, GATEWAY
 from picluster.services.containers.option_reader import parse_tmpfs
 
 DOCKER_GATEWAY = "172.17.0.1"
 ARM_PLATFORM = re.compile(r"linux/(?:arm.*|aarch64)")
-INTEL_IMAGE = re.compile(r"(?<![a-z0-9])(?:amd64|x86[_-]64|i386)(?![a-z0-9])")
 OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
 
@@ -76,11 +74,8 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     platform = section.read_text("platform")
     if platform and not ARM_PLATFORM.fullmatch(platform):
         stack.notes.add_unsupported(
-            section.path_of("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64", Weight.DOUBTFUL
+            section.path_of("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64"
         )
-    elif not platform and INTEL_IMAGE.search(draft.image):
-        problem = f"judging by its name, {draft.image} is built for an architecture that a Pi cannot run"
-        stack.notes.add_unsupported(section.path_of("image"), problem, "Use an image for linux/arm64", Weight.DOUBTFUL)
 
 
 def _note_differences(section: Section, container: Container, stack: Stack) -> None:
@@ -141,7 +136,6 @@ def _read_namespace(section: Section, key: str) -> str:
             section.path_of(key),
             "picluster cannot share this namespace between containers",
             "Check whether the service works without it",
-            Weight.DOUBTFUL,
         )
         return ""
     return mode

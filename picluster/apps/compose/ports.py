@@ -33,8 +33,7 @@ DISCOVERY_PORTS = {
 }
 """UDP ports at which programs listen for broadcasts."""
 SSH = 22
-DNS = 53
-ADD_A_SITE = "Add a site"
+PRIVATE_PORT = "it is open only to"
 MOST_SINGLE_PORTS = 32
 """The most ports of a range that are written one by one. More stay one `PortRange`."""
 EXAMPLE = 'Specify the host port and the container port, as in "8080:80"'
@@ -115,21 +114,14 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
         draft.private_ports.add(ports.number)
         return
     if loopback or is_private:
-        site = f'{ADD_A_SITE} with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
-        fix = (
-            site
-            if target.is_app and (target.own_ports or not has_site)
-            else f"To reach it from a site or other machines, remove {host} from it"
-        )
-        if ports.protocol != "tcp" or ports.inside == DNS:
-            fix = f"To reach it from other machines, remove {host} from it"
+        fix = f"To reach port {ports.number} from other machines, remove {host} from it"
+        fix += ", or see picluster docs sites" if ports.protocol == "tcp" and target.is_app and not has_site else ""
         if not target.subnet and isinstance(address, IPv4Address) and not _is_within_the_machine(host):
             fix += f". If {host} is in your network, set subnet in [network] instead"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
-        stack.notes.add_difference(path, f"it is open only to {callers}, not at the floating address", fix)
+        stack.notes.add_difference(path, f"{PRIVATE_PORT} {callers}, not at the floating address", fix)
         if not _is_within_the_machine(host):
-            doubt = f"devices that reached port {ports.number} at {host} can no longer reach it. {fix}"
-            stack.notes.verdict_warnings.append((Weight.DOUBTFUL, doubt))
+            stack.notes.verdict_warnings.append((Weight.DOUBTFUL, f"port {ports.number} is no longer open at {host}"))
         ports = replace(ports, at=loopback or GATEWAY)
     elif ports.protocol == "udp" and ports.number in DISCOVERY_PORTS and target.is_app:
         stack.notes.add_documented_difference(path, Difference.NO_BROADCASTS)

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.section import Section
 from picluster.core.frozen import replace
-from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.limits import (
     LIMIT_OPTIONS,
@@ -54,9 +53,7 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
     deploy.skip("labels", "restart_policy")  # `read_lifecycle` has the policy
     if any(label.startswith(("traefik.http", "caddy")) for label in deploy.peek().read_pairs("labels")):
         fix = "Move them to the service's labels before you add the app, or define a site"
-        section.notes.add_unsupported(
-            deploy.path_of("labels"), "Swarm labels are not converted to sites", fix, Weight.DOUBTFUL
-        )
+        section.notes.add_unsupported(deploy.path_of("labels"), "Swarm labels are not converted to sites", fix)
     else:
         deploy.mark_unneeded("labels")
     resources = deploy.read_section("resources")
@@ -72,7 +69,6 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
             reservations.path_of("devices"),
             "a Pi has no GPU or similar device that a container could reserve",
             "Check whether the service works without it",
-            Weight.DOUBTFUL,
         )
     replica_counts = [deploy.read_text("replicas"), section.read_text("scale")]
     if (number := replica_counts[0] or replica_counts[1]) not in (None, "1"):

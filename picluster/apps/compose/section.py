@@ -7,7 +7,7 @@ is missing or of the wrong kind; a wrong kind is noted as a mistake or a warning
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.document import PROJECT_VARIABLE, Document
@@ -31,13 +31,10 @@ HOME_FOLDERS = {"PWD": ".", "HOME": "~"}
 class ConversionNotes:
     """Collects the mistakes and remarks that come up while a Compose file is converted, and fills in its variables."""
 
-    def __init__(
-        self, document: Document, variables: Mapping[str, str], *, is_app: bool = False, has_run: bool = False
-    ) -> None:
+    def __init__(self, document: Document, variables: Mapping[str, str], *, is_app: bool = False) -> None:
         """The variables of an app may vanish later, with their file. So for an app, each `up` warns of those without a
         value."""
         self._note_unset = self.add_unsupported if is_app else self.add_difference
-        self.unset_weight = None if has_run else Weight.DOUBTFUL
         self.document = document
         self.variables = {**HOME_FOLDERS, **variables}
         if document.project_name:
@@ -103,9 +100,7 @@ class ConversionNotes:
                 f"Use the literal path, or set {name}=… in .env",
             )
         for name in unset_names:
-            self._note_unset(
-                path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name), self.unset_weight
-            )
+            self._note_unset(path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name))
             self._unset_variables.setdefault(format_key_path(path), name)
         if interpolated.startswith(":") and (first := PLAIN_VARIABLE.match(text)) and self.variables.get(first[1]) == "":
             self._unset_variables.setdefault(format_key_path(path), first[1])
@@ -168,11 +163,6 @@ class Section:
     def variables(self) -> Mapping[str, str]:
         """The variables of the file that has this section. An included file has a `.env` of its own."""
         return self.notes.document.included_variables.get(self.path[:2], self.notes.variables)
-
-    def list_empty_variables(self, key: str) -> list[str]:
-        """Return the variables that the key's value uses without a default, and that are set to nothing."""
-        names = PLAIN_VARIABLE.findall(str(self._content.get(key, "")).replace("$$", ""))
-        return [name for name in dict.fromkeys(names) if self.variables.get(name) == ""]
 
     def is_list(self, key: str) -> bool:
         return isinstance(self._content.get(key), list)
@@ -280,12 +270,12 @@ class Section:
         self.notes.unneeded_keys.update(dict.fromkeys(key for key in keys if key in self))
         self._read_keys.update(keys)
 
-    def report_unread_keys(self, reasons: Reasons, harmless_keys: Collection[str] = ()) -> None:
+    def report_unread_keys(self, reasons: Reasons) -> None:
         """Note each unread key of this section and its subsections as not carried over, once, unless it begins with `x-`.
-        `reasons` explains the known keys of this section. All but `harmless_keys` cast a doubt on the app."""
+        `reasons` explains the known keys of this section."""
         for key in [key for key in self._content if key not in self._read_keys and not key.startswith("x-")]:
             problem, fix = reasons.get(key) or _explain_unknown_key(key, (*self._read_keys, *reasons))
-            self.notes.add_unsupported(self.path_of(key), problem, fix, None if key in harmless_keys else Weight.DOUBTFUL)
+            self.notes.add_unsupported(self.path_of(key), problem, fix)
         self._read_keys.update(self._content)
         for subsection in self._sections:
             subsection.report_unread_keys({})

@@ -8,11 +8,9 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
 
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.document import PROJECT_VARIABLE
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
 from picluster.apps.compose.durations_and_modes import parse_file_mode
 from picluster.apps.compose.environment import (
-    SECRET_NAME,
     has_password,
     has_secret,
     is_secret,
@@ -21,11 +19,10 @@ from picluster.apps.compose.environment import (
 )
 from picluster.apps.compose.health_check import read_health_check
 from picluster.apps.compose.mounts import read_mounts
-from picluster.apps.compose.network import note_declared_addresses
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
-from picluster.apps.compose.section import HOME_FOLDERS, Reasons, Section
+from picluster.apps.compose.section import Reasons, Section
 from picluster.apps.compose.start_order import read_lifecycle
 from picluster.apps.labels import list_unread_labels
 from picluster.core.frozen import replace
@@ -37,10 +34,8 @@ from picluster.core.model.containers import (
     Network,
     NetworkMode,
     PodmanOption,
-    is_within,
 )
 from picluster.inventory.apps import Weight
-from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.survival import is_database_without_storage
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.image_facts import read_image_facts
@@ -69,7 +64,6 @@ UNNEEDED_KEYS = (
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
-TUNNEL_DEVICE = "/dev/net/tun"
 COMMAND_TOKEN = re.compile(
     r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
     | (?P<plain> `(?:[^`\\]|\\.)*+` | \$\((?:[^()\\]|\\.)*+\) | \\. | [^'"`()\\])""",
@@ -129,10 +123,8 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     read_mounts(section, draft, stack)
     _read_configs_and_secrets(section, draft, stack)
     read_environment(section, draft, stack)
-    _note_unfilled_template(section, stack)
     read_devices(section, draft)
     read_options(section, draft, stack)
-    _note_missing_tunnel_device(section, draft)
     read_resources(section, draft)
     read_lifecycle(name, section, draft, stack)
     read_health_check(name, section, draft, stack)
@@ -140,27 +132,17 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     if stack.target.is_app:
         _hide_passwords(section, draft, stack)
     _note_database_without_volume(section, draft, stack)
-    note_declared_addresses(section, draft, stack)
     section.skip("volumes_from")  # it is handled after all services are read
     _note_unread_labels(section, draft)
-    if _ignores_pid_mode(section, draft):
-        section.mark_unneeded("pid")
-    section.report_unread_keys(UNSUPPORTED_KEYS, harmless_keys=("domainname", "cgroup_parent"))
-
-
-def _ignores_pid_mode(section: Section, draft: ServiceDraft) -> bool:
-    if not (pattern := find_known_image(draft.image).ignores_pid_mode):
-        return False
-    variables = filter(None, section.peek().read_pairs("environment").values())
-    return bool(re.search(pattern, " ".join((*draft.plain_command, *variables))))
+    section.report_unread_keys(UNSUPPORTED_KEYS)
 
 
 def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
     """Note each program that the labels address, once for the whole file."""
-    for program, advice, weight in list_unread_labels(dict(draft.container.labels)):
+    for program, advice in list_unread_labels(name for name, _ in draft.container.labels).items():
         problem = f"nothing reads the labels for {program}"
         if all((note.wrong, note.mend) != (problem, advice) for note in section.notes.differences):
-            section.notes.add_difference(section.path_of("labels"), problem, advice, weight)
+            section.notes.add_difference(section.path_of("labels"), problem, advice)
 
 
 def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
@@ -182,7 +164,7 @@ def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: S
             section.path_of("build" if is_built else "pull_policy"),
             f"picluster does not build images, so {draft.image} must be in a registry",
             fix,
-            Weight.DOES_NOT_WORK if is_built and not has_owner else Weight.DOUBTFUL,
+            Weight.DOES_NOT_WORK if is_built and not has_owner else None,
         )
 
 
@@ -198,7 +180,6 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         if len(arguments) == 1 and not section.is_list(key):
             arguments = _split_command_with_notes(section, key, arguments[0])
         draft.plain_command += arguments
-        _note_empty_secrets(section, key, stack)
         if not all(map(is_argument, arguments)):
             section.notes.add_mistake(
                 section.path_of(key), "it contains control characters", "Put the command in a script and mount the script"
@@ -212,23 +193,6 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             section.notes.add_difference(
                 section.path_of(key), problem, "Have the program read it from a variable or a file, if it can"
             )
-
-
-def _note_empty_secrets(section: Section, key: str, stack: Stack) -> None:
-    """Note each secret that a command takes from `.env`, where it is left empty as in a template."""
-    for name in section.list_empty_variables(key):
-        if SECRET_NAME.search(name) and not stack.target.has_run:
-            fix = f"Set it in .env, or use ${{{name}:-}} if the {key} works without it"
-            section.notes.add_difference(section.path_of(key), f"{name} is empty", fix, Weight.DOUBTFUL)
-
-
-def _note_unfilled_template(section: Section, stack: Stack) -> None:
-    """One empty variable may be optional, but a `.env` without any value has not been filled in."""
-    is_filled = any(value for name, value in section.variables.items() if name not in (*HOME_FOLDERS, PROJECT_VARIABLE))
-    for name in () if is_filled or stack.target.has_run else section.list_empty_variables("environment")[:1]:
-        problem = f"{name} is empty, like all variables in .env"
-        fix = f"Fill in that file, or use ${{{name}:-}} if the app works without it"
-        section.notes.add_difference(section.path_of("environment"), problem, fix, Weight.DOUBTFUL)
 
 
 def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None:
@@ -390,29 +354,12 @@ def read_devices(section: Section, draft: ServiceDraft) -> None:
             device = replace(device, permissions="")
         if not device.source.startswith("/dev/") or ".." in device.source:
             section.notes.add_unsupported(
-                section.path_of("devices"),
-                f"{device.source} is not a device path",
-                "Use a path under /dev",
-                Weight.DOUBTFUL,
+                section.path_of("devices"), f"{device.source} is not a device path", "Use a path under /dev"
             )
             continue
         draft.devices.append(device.source)
         if device.permissions or device.target not in ("", device.source):
             draft.container = replace(draft.container, devices=(*draft.container.devices, device))
-
-
-def _note_missing_tunnel_device(section: Section, draft: ServiceDraft) -> None:
-    """Under Docker, many VPN images create the device themselves. See `Difference.NO_MKNOD`."""
-    container = draft.container
-    capabilities = {name.upper().removeprefix("CAP_") for name in container.added_capabilities}
-    if "NET_ADMIN" not in capabilities or "MKNOD" in capabilities or container.is_privileged:
-        return
-    sources = (*draft.devices, *(mount.path for mount in draft.mounts if not mount.volume))
-    settings = " ".join((*draft.environment, *draft.environment.values())).lower()
-    if ("vpn" in draft.image or "openvpn" in settings) and not any(is_within(TUNNEL_DEVICE, path) for path in sources):
-        problem = f"a container cannot create {TUNNEL_DEVICE}, which OpenVPN needs"
-        fix = "Add it to devices, and configure the image not to create it"
-        section.notes.add_difference(section.path_of("cap_add"), problem, fix, Weight.DOUBTFUL)
 
 
 def _note_database_without_volume(section: Section, draft: ServiceDraft, stack: Stack) -> None:

@@ -15,17 +15,10 @@ from picluster.core.model.containers import (
     Port,
 )
 
-WEB_PORT_VARIABLE = re.compile(r"^(?:WEB|WEB_?UI|HTTP)_?PORT$")
-
 
 def list_exposed_ports(section: Section, draft: ServiceDraft) -> tuple[int, ...]:
-    """Return the container's TCP ports from `expose`, `ports` and a variable such as `WEBUI_PORT`."""
-    variables = (value for name, value in draft.environment.items() if WEB_PORT_VARIABLE.search(name))
-    exposed = (
-        match[1]
-        for text in (*section.read_texts("expose"), *variables)
-        if (match := re.fullmatch(r"(\d{1,5})(?:/tcp)?", text))
-    )
+    """Return the container's TCP ports from `expose` and `ports`."""
+    exposed = (match[1] for text in section.read_texts("expose") if (match := re.fullmatch(r"(\d{1,5})(?:/tcp)?", text)))
     return tuple(sorted({*map(int, exposed), *(port for port, protocol in draft.published if protocol == "tcp")}))
 
 

@@ -122,13 +122,8 @@ def _read_restart_policy(name: str, section: Section, draft: ServiceDraft, stack
             section.notes.add_documented_difference(section.path, Difference.NO_RESTART_KEY)
     if policy != "always":
         draft.restart = policy
-        if written_policy and not draft.ports and not draft.host_network and not _is_called_by_others(section):
+        if policy == "no" and not draft.ports and not draft.host_network:
             section.notes.add_documented_difference(section.path_of("restart"), Difference.JOBS_RUN_AGAIN)
-
-
-def _is_called_by_others(section: Section) -> bool:
-    networks = section.peek().read_sections("networks").values()
-    return "expose" in section or any("aliases" in network for network in networks)
 
 
 def _read_swarm_policy(section: Section) -> str:

@@ -32,7 +32,7 @@ class LinkDecision:
     outcome: LinkOutcome
     text: str
     doubt: str = ""
-    """The reservation that is added to the verdicts on its apps; empty if there is none."""
+    """What will not work as before; empty if everything does."""
 
     @property
     def needs_attention(self) -> bool:

@@ -16,7 +16,6 @@ from picluster.apps.links.link_decisions import (
 )
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
 from picluster.apps.links.port_decisions import list_port_decisions
-from picluster.apps.routes.decisions import append_doubt
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_first_few
@@ -45,13 +44,6 @@ class LinkPlan:
             if lines := [decision.describe() for decision in decisions if verbose or decision.needs_attention]:
                 yield from (heading, *lines)
         yield from self.advice
-
-    def qualify_verdict(self, app: str, verdict: str) -> str:
-        """Return an app's failover verdict, extended by the ports and links that will not work as before."""
-        doubts = dict.fromkeys(
-            decision.doubt for decision in (*self.ports, *self.links) if app in decision.apps and decision.doubt
-        )
-        return append_doubt(verdict, join_first_few(list(doubts))) if doubts else verdict
 
     def as_json(self, app: str) -> dict[str, object]:
         """Return the decisions on the ports and links that concern this app, as fields for `--json`."""

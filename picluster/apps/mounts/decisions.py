@@ -31,8 +31,6 @@ class MountDecision:
     explanation: str
     size_bytes: int | None = None
     warnings: tuple[str, ...] = ()
-    doubt: str = ""
-    """What the app's verdict has to add."""
 
     @property
     def needs_attention(self) -> bool:

@@ -254,8 +254,7 @@ class _Planner:
                 )
                 decision = replace(decision, warnings=(*warnings, warning))
         if decision.outcome is MountOutcome.OWN and not decision.warnings and self._is_only_read_from_host(volume):
-            doubt = "" if old_folders.machine else f"{source} is empty until you fill it with picluster services copy"
-            decision = replace(decision, warnings=(self._warn_of_private_copy(source),), doubt=doubt)
+            decision = replace(decision, warnings=(self._warn_of_private_copy(source),))
         if self._choose_key(volume) not in self._plan.volumes:
             self._place_in_own_volume(volume, source)
         self._plan.data_bytes += decision.size_bytes or 0

@@ -104,26 +104,3 @@ def describe_route_decisions(decisions: Sequence[RouteDecision]) -> Iterator[str
         for user in decision.locked_users:
             command = format_password_command(user, decision.route.key)
             yield f"!   HAProxy cannot use the password hash of {user}, who is locked out. After picluster up, run {command}"
-
-
-def qualify_verdict(verdict: str, decisions: Sequence[RouteDecision]) -> str:
-    """Return an app's failover verdict, extended by those of its routes that will not answer as before."""
-    doubts = [f"{decision.route.key} stays closed" for decision in decisions if decision.outcome is RouteOutcome.CLOSED]
-    doubts += [
-        f"{decision.route.key} points to the old machine"
-        for decision in decisions
-        if decision.outcome is RouteOutcome.STRANDED
-    ]
-    doubts += [f"{decision.route.key} needs a new password" for decision in decisions if decision.locked_users]
-    doubts += [
-        f"{user} logs in at {decision.route.key} with the password in {file}"
-        for decision in decisions
-        for user, file in decision.password_files
-    ]
-    return append_doubt(verdict, " and ".join(doubts)) if doubts else verdict
-
-
-def append_doubt(verdict: str, doubt: str) -> str:
-    """Return the verdict with a doubt added. After a warning, which may end with advice, that begins a new sentence."""
-    joint = ". Also, " if verdict.startswith("!") else ", but "
-    return f"{verdict.removesuffix('.')}{', and ' if joint in verdict else joint}{doubt}."

@@ -18,6 +18,7 @@ from picluster.core.console.options import flag
 from picluster.core.model.inventory import AUTO, Inventory
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.apps import apps_of
+from picluster.inventory.commands.app_facts import describe_app
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.commands.region_warnings import require_known_regions
 from picluster.inventory.export import export_inventory_json
@@ -82,7 +83,8 @@ def describe_inventory(inventory: Inventory) -> str:
     return "\n".join(
         [
             *lines,
-            *(describe_service_placement(inventory, service) for service in inventory.services),
+            *(describe_service_placement(inventory, service) for service in inventory.services if not service.app),
+            *(line for app in apps_of(inventory) for line in (f"{app}:", *describe_app(inventory, app))),
             *describe_survival_of_all(inventory),
         ]
     )

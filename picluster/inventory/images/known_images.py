@@ -19,10 +19,6 @@ class ImageRole(enum.Enum):
     PROXY = "proxy"
     WEB_SERVER = "web-server"
     """It may be a proxy, or serve an app's own files."""
-    TUNNEL = "tunnel"
-    """It brings visitors over a connection that it opens itself."""
-    CLIENT = "client"
-    """It only connects to other programs, so it needs no port."""
     DOCKER_TOOL = "docker-tool"
     SOCKET_PROXY = "socket-proxy"
     COMPANION = "companion"
@@ -46,8 +42,6 @@ class KnownImage:
     setup_port: int = 0
     free_mb: int = 0
     disposable: Sequence[str] = ()
-    ignores_pid_mode: str = ""
-    works_without_docker: bool = False
     two_part_majors_below: float = 1
     one_major_at_a_time: bool = False
     last_for_a_pi_4: Sequence[int] = ()

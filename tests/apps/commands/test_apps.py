@@ -74,10 +74,10 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
         ),
         (
             "news: {image: homepage, ports: [80], read_only: true, volumes: ['/run/docker.sock:/s']}",
-            "✓ news can fail over, but news has no Docker socket",
+            "✓ news can fail over.",
         ),
-        ("news: {image: a}", "! news has no port and no site"),
-        ("news: {image: a, ports: ['127.0.0.1:80:80']}", "! news has no port and no site"),
+        ("news: {image: a}", "✓ news can fail over"),
+        ("news: {image: a, ports: ['127.0.0.1:80:80']}", "✓ news can fail over"),
         ("news: {image: a, volumes: ['/home/pi:/data']}", "! news does not survive a dead Pi: /home/pi is local to"),
         ("news: {image: a, ports: [80], volumes: ['/opt/a.db:/a.db']}", "! news does not survive a dead Pi: /opt/a.db"),
         ("app: {build: .}, db: {image: a, volumes: ['/root:/d']}", "! news does not work on these Pis: app is skipped"),
@@ -87,15 +87,6 @@ def test_the_last_line_follows_from_the_heaviest_note(desk, capsys, services, be
     desk.write({"news/compose.yml": f"services: {{{services}}}"})
     assert (line := last_line(capsys, *ADD)).startswith(begins)
     assert last_line(capsys, "check") == line
-
-
-def test_an_app_behind_the_owners_proxy_is_reached(desk, capsys):
-    file = "services: {%s, networks: [front]}}\nnetworks: {front: {external: true}}"
-    desk.write({"news/compose.yml": file % "news: {image: a", "proxy/compose.yml": file % "caddy: {image: b, ports: [80]"})
-    assert last_line(capsys, *ADD).startswith("! news has no port")
-    desk.write({"home.toml": desk.path.read_text() + '[apps.proxy]\ncompose = "proxy"\naddress = "news"\n'})
-    assert main(["check"]) == 0
-    assert "✓ news can fail over" in capsys.readouterr().out
 
 
 def test_add_says_how_a_folder_of_settings_and_its_edits_arrive(desk, capsys):

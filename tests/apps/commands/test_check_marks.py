@@ -1,6 +1,7 @@
-"""A plain check mark means that the app will run and that clients reach it. Each doubt ends with its cure."""
+"""`add` and `check` state facts. A check mark means that an app's placement and data allow a failover, and no more."""
 
 import json
+import random
 
 import pytest
 
@@ -11,9 +12,8 @@ from tests.apps.compose.test_apps import APP, Desk
 PLAIN = "✓ news can fail over, and loses about the last 10 s of its changes."
 WEB = "image: a, ports: [80]"
 FRONT = "\nnetworks: {front: {external: true}}"
-JOB = "labels: {ofelia.job-exec.tidy.schedule: '@hourly'}"
-GATEWAY = "extra_hosts: ['host.docker.internal:host-gateway']"
-OTHER = '[apps.other]\ncompose = "other/compose.yml"\naddress = "news"\n'
+ADD = ["services", "add", "./news", "--yes", "--set=address=192.168.1.60", "--set=keep=10 s"]
+PAGES = "\nvolumes: {pages: {external: true}}"
 
 
 @pytest.fixture
@@ -32,148 +32,144 @@ def judge(capsys):
     return next(line for line in capsys.readouterr().out.splitlines() if line[1:].startswith(" news "))
 
 
+def add(desk, capsys):
+    """Add news anew, and return the lines. Its verdict is always that of `check`."""
+    desk.write({"home.toml": HOME})
+    assert main(ADD) == 0
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[-1] == judge(capsys)
+    return lines
+
+
 @pytest.mark.parametrize(
     ("keys", "more", "mark", "words"),
     [
         ("image: my_bot, build: ., ports: [80]", "", "!", "my_bot must be in a registry"),
-        ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "✓", "ghcr.io/me/bot must be in a registry"),
-        ("image: me/bot, build: ., ports: [80]", "", "✓", "If no registry has it"),
-        ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "✓", "me/bot must be in a registry. Build it"),
-        ("image: nicolargo/glances, pid: host, ports: [80]", "", "✓", "only its own processes"),
-        ("image: node-exporter, pid: host, command: --collector.processes, ports: [80]", "", "✓", "only its own processes"),
-        ("image: ddclient}, web: {image: a", "", "!", "it is unreachable"),
-        ("image: ghcr.io/you/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If no registry has it"),
         (f"{WEB}, volumes: ['/run/podman/podman.sock:/var/run/docker.sock']", "", "✓", "has /run/podman/podman.sock"),
         (f"{WEB}, volumes: ['/var/run/tailscale/tailscaled.sock:/ts.sock']", "", "✓", "has /var/run/tailscale/"),
-        (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "✓", "/var/lib/docker"),
-        (f"{WEB}, labels: [sh.acme.autoload.domain=news]", "", "✓", "labels for sh.acme.autoload"),
         ("image: socket-proxy, ports: [2375], volumes: ['/run/docker.sock:/s']", "", "!", "only forwards Docker's socket"),
-        *(
-            (f"image: '{image}', ports: [80]", "", "✓", "an architecture that a Pi cannot run")
-            for image in ("me/a:amd64-latest", "amd64/nginx", "me/a-x86_64:1")
-        ),
         ("image: nextcloud/all-in-one, ports: [80], volumes: ['/run/docker.sock:/s']", "", "!", "needs Docker's socket"),
-        *(
-            (f"{keys}, volumes: ['/var/run/docker.sock:/s{mode}']", "", mark, words)
-            for mode in ("", ":ro")
-            for keys, mark, words in (
-                (WEB, "!", "may not work on these Pis: news has no Docker socket"),
-                ("image: gitea/act_runner", "!", "may not work"),
-                ("image: a", "!", "it is unreachable"),
-                ("image: ghcr.io/scanopy/scanopy/daemon, ports: [80]", "✓", "but news has no Docker socket"),
-                ("image: me/daemon, ports: [80]", "!", "may not work"),
-                ("image: louislam/uptime-kuma, ports: [80]", "✓", "but news has no Docker socket"),
-            )
-        ),
-        ("image: busybox", "", "!", "it is unreachable"),
-        ("image: redis", "", "!", "it is unreachable"),
-        (f"{WEB}, pull_policy: never", "", "✓", "so a must be in a registry"),
+        ("image: portainer-ce, command: '-H tcp://api:2375', networks: [front]", FRONT, "!", "manages Docker"),
         (f"{WEB}, volumes: ['./a.conf:/a.conf:ro']", "", "!", "cannot start yet: it needs news/a.conf"),
         (f"{WEB}, secrets: [key]", "\nsecrets: {key: {external: true}}", "!", "it needs home.secrets/news-key"),
-        (f"{WEB}, environment: ['MODE=$MODE']", "", "✓", "MODE has no value"),
-        (f"{WEB}, environment: [MODE]", "", "✓", "MODE has no value"),
-        (f"{WEB}, environment: [DJANGO_ALLOWED_HOSTS=]", "", "✓", "DJANGO_ALLOWED_HOSTS is empty"),
-        (f"{WEB}, environment: {{DATABASE_URL: ''}}", "", "✓", "DATABASE_URL is empty"),
-        (f"{WEB}, post_start: [{{command: a}}]", "", "✓", "does not run hooks in containers"),
         *(
             (f"{WEB}, devices: [/dev/{name}]", "", "!", "is plugged in")
-            for name in ("ttyUSB0", "ttyAMA0", "zigbee", "video0")
+            for name in ("ttyUSB0", "ttyACM1", "ttyAMA0", "serial/by-id/usb-a", "hidraw0", "bus/usb/001/004")
         ),
-        (f"{WEB}, volumes: ['/dev/bus/usb/001/004:/dev/stick']", "", "!", "is plugged in"),
-        ("image: a, ports: ['100.64.0.3:80:80']", "", "!", "it is unreachable"),
-        ("image: a, ports: ['172.17.0.1:80:80']", "", "!", "it is unreachable"),
-        ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "at 10.8.0.1 can no longer reach it"),
-        (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "its address was 192.168.1.53"),
-        (f"{WEB}, dns: [172.18.0.1]", "", "✓", "dns contains 172.18.0.1"),
-        (f"{WEB}, extra_hosts: ['db:172.20.0.1']", "", "✓", "extra_hosts contains 172.20.0.1"),
-        (f"{WEB}, environment: {{URL_OF_DB: 'pg://me:sesame@172.17.0.1/a'}}", "", "✓", "URL_OF_DB contains 172.17.0.1"),
-        (f"{WEB}, dns: [10.5.0.1]", "\nnetworks: {default: {ipam: {config: [{subnet: 10.5.0.0/24}]}}}", "✓", "10.5.0.1"),
-        (f"{WEB}, environment: {{NEXTCLOUD_TRUSTED_DOMAINS: 192.168.1.10}}", "", "✓", "there, change it to 192.168.1.60"),
-        (f"{WEB}, {GATEWAY}, environment: {{UPSTREAM: 'host.docker.internal:81'}}", "", "✓", "whichever Pi runs the app"),
-        (f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}", FRONT, "✓", "DB_HOST refers to postgres"),
         *(
-            (f"{WEB}, environment: ['{name}={value}']", "", "✓", f"{name} refers to cache, which is not a container")
-            for name, value in (
-                ("REDIS_HOST", "cache"),
-                ("DB_HOSTNAME", "cache"),
-                ("BROKER_ADDR", "cache:1883"),
-                ("QUEUE_URL", "redis://:sesame@cache/0"),
-                ("API", "http://cache"),
-            )
+            (f"{WEB}, devices: [/dev/{name}]", "", "✓", f"if each of its Pis has /dev/{name}.")
+            for name in ("input", "dri", "zigbee", "video0")
         ),
-        (f"{WEB}, environment: [REDIS_HOST=cache]}}, cache: {{image: b, profiles: [more]", "", "✓", "refers to cache"),
-        (f"{WEB}, labels: [my.a.enable=true, my.a.80.domain=news.example.org]", "", "✓", "add a site for news.example.org"),
-        (f"{WEB}, labels: [virtual.host=news.home]", "", "✓", "add a site for news.home"),
-        ("image: me/torrent-vpn, cap_add: [NET_ADMIN], ports: [80]", "", "✓", "cannot create /dev/net/tun"),
-        (f"{WEB}, cap_add: [CAP_NET_ADMIN], environment: [TYPE=openvpn]", "", "✓", "cannot create /dev/net/tun"),
-        (f"{WEB}, {JOB}", "", "✓", "[apps.news.timers.tidy]"),
-        (f"{WEB}, {JOB}, devices: [/dev/ttyUSB0]", "", "!", "[apps.news.timers.tidy]"),
+        *((f"{WEB}, volumes: ['{path}:/d']", "", "✓", f"but {path} has only the") for path in ("/dev", "/dev/bus/usb")),
+        ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "but port 80 is no longer open at 10.8.0.1"),
+        (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "its address was 192.168.1.53"),
+        (f"{WEB}, volumes: ['pages:/p:ro']", PAGES, "✓", "but no app writes to the volume pages"),
     ],
 )
-def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, more, mark, words):
-    write_service(desk, keys, more)
-    verdict = judge(capsys)
-    assert (verdict[0], words in verdict, "sesame" in verdict) == (mark, True, False), verdict
+def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsys, keys, more, mark, words):
+    verdict = add(write_service(desk, keys, more), capsys)[-1]
+    assert (verdict[0], words in verdict) == (mark, True), verdict
+
+
+@pytest.mark.parametrize(
+    ("keys", "more", "note"),
+    [
+        ("image: me/bot, build: ., ports: [80]", "", "If no registry has it"),
+        ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "me/bot must be in a registry. Build it"),
+        (f"{WEB}, pull_policy: never", "", "so a must be in a registry"),
+        (f"{WEB}, pid: host", "", "only its own processes"),
+        (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "do not have /var/lib/docker"),
+        (f"{WEB}, volumes: ['/var/run/docker.sock:/s']", "", "no Docker socket"),
+        (f"{WEB}, volumes: ['/opt/none/settings:/s:ro']", "", "It becomes an empty folder"),
+        (f"{WEB}, volumes: ['/data/none/films:/films']", "", "must fit on its Pis: /data/none/films"),
+        (f"{WEB}, volumes: ['./login.json:/login.json']", "", "It mounts login.json, which this computer does not have"),
+        (f"{WEB}, volumes: ['pages:/p']", PAGES, "replicated pages"),
+        (f"{WEB}, environment: ['MODE=$MODE']", "", "MODE has no value"),
+        (f"{WEB}, environment: [MODE]", "", "takes its value from your shell"),
+        (f"{WEB}, post_start: [{{command: a}}]", "", "does not run hooks in containers"),
+        (f"{WEB}, labels: [my.a.enable=true, my.a.domain=a.example.org]", "", "labels for my.a. They have no effect"),
+        (f"{WEB}, labels: [ofelia.job-exec.tidy.schedule=@hourly]", "", "Define its jobs as timers"),
+        (f"{WEB}, dns: [172.18.0.1]", "", "172.18.0.1 is in a Docker network"),
+        (f"{WEB}, command: 10.5.0.1", "\nnetworks: {default: {ipam: {config: [{subnet: 10.5.0.0/24}]}}}", "10.5.0.1 is in"),
+        (
+            "image: postgres, volumes: ['./db:/db'], networks: [front]",
+            FRONT,
+            "none open to your network shared network front",
+        ),
+        ("image: a, ports: ['127.0.0.1:1883:1883']", "", "it is open only to programs on the Pi itself"),
+        ("image: traefik, ports: [80]", "", "ports 80"),
+    ],
+)
+def test_other_facts_are_stated_and_leave_the_verdict_alone(desk, capsys, keys, more, note):
+    lines = add(write_service(desk, keys, more), capsys)
+    said = " ".join(" ".join(lines).split())
+    assert (lines[-1], note in said, "add a site" in said.lower()) == (PLAIN, True, False), said
+
+
+@pytest.mark.parametrize("image", ["a", "postgres", "me/torrent-vpn", "me/a-amd64"])
+def test_names_and_values_of_variables_change_no_word(desk, capsys, image):
+    names = ("DB_HOST", "DATABASE_URL", "TRUSTED_DOMAINS", "POSTGRES_PASSWORD", "WEBUI_PORT", "DOCKER_HOST", "TYPE")
+    values = ("", "cache", "redis://cache:6379", "192.168.1.10", "172.17.0.1", "172.16.0.0/12", "8080", "openvpn")
+    keys = "ports: [80], cap_add: [NET_ADMIN], volumes: ['./data:/data'], networks: [front]"
+    expected = add(write_service(desk, f"image: a, {keys}", FRONT), capsys)
+    variables = json.dumps(dict.fromkeys(names, "${VALUE}"))
+    write_service(desk, f"image: {image}, {keys}, command: 'a --token=${{TOKEN}}', environment: {variables}", FRONT)
+    for value in values:
+        assert add(desk.write({"news/.env": f"VALUE={value}\nTOKEN=\n"}), capsys) == expected, value
+
+
+def test_add_and_check_list_the_same_facts(desk, capsys):
+    ports = "['8080:80', '53:53/udp', '7000-7100:7000-7100', '127.0.0.1:81:81']"
+    mounts = "['./data:/data', 'cache:/cache', '/mnt/nas/films:/films', '/etc/localtime:/etc/localtime:ro']"
+    keys = f"image: a, ports: {ports}, volumes: {mounts}, devices: [/dev/dri]"
+    write_service(desk, keys, "\nvolumes: {cache: {}}").write({"home.toml": HOME})
+    facts = (
+        "runs on pi1 or pi2 address 192.168.1.60 ports 8080, 53/udp, 7000-7100 replicated ./data, cache "
+        "not replicated /mnt/nas/films needs /dev/dri, /mnt/nas/films"
+    )
+    for words in ([*ADD, "--set=shares=/mnt/nas"], ["check"]):
+        assert main(words) == 0
+        assert facts in " ".join(capsys.readouterr().out.split())
+
+
+def test_data_on_one_pi_is_not_called_replicated(desk, capsys):
+    write_service(desk, f"{WEB}, volumes: ['./data:/data']").write({"home.toml": HOME})
+    assert main([*ADD, "--set=nodes=pi1"]) == 0
+    assert "runs on pi1 address 192.168.1.60 ports 80 not replicated ./data" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("option", ["--dry-run", "--verbose", "--yes"])
+def test_the_new_sections_are_quoted_on_request(desk, capsys, option):
+    write_service(desk, WEB).write({"home.toml": HOME})
+    assert main([*ADD, option]) == 0
+    assert ("[apps.news]" in capsys.readouterr().out) is (option != "--yes")
+
+
+@pytest.mark.parametrize(("size", "words"), [(10, "the Pis get a copy of it"), (3_000_000, "not copied because it exceeds")])
+def test_a_copy_is_promised_only_if_up_makes_it(desk, capsys, size, words):
+    write_service(desk, f"{WEB}, volumes: ['./public:/www:ro']").write({"news/public/photo.jpg": ""})
+    (desk.folder / "news/public/photo.jpg").write_bytes(random.Random(0).randbytes(size))
+    assert [words in line for line in add(desk, capsys) if "news/public" in line] == [True]
+
+
+def test_a_volume_that_another_app_writes_is_shared_without_a_reservation(desk, capsys):
+    write_service(desk, f"{WEB}, volumes: ['pages:/p']", "\nvolumes: {pages: {name: pages}}", app="wiki")
+    write_service(desk, "image: a, volumes: ['pages:/p:ro']", PAGES).write({"home.toml": HOME})
+    assert main(["services", "add", "./wiki", *ADD[3:]]) == main(["services", "add", "./news", "--yes"]) == 0
+    said = capsys.readouterr().out
+    assert ("still shared with wiki" in said, "private" in said, ", but " in said) == (True, False, False)
 
 
 @pytest.mark.parametrize(
     ("keys", "more", "inventory", "files"),
     [
         (f"{WEB}, devices: [/dev/net/tun]", "", "", {}),
-        ("image: me/bot, build: ., pull_policy: always, ports: [80]", "", "", {}),
-        ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "", {"home.images.json": '{"ghcr.io/me/bot": "sha256:0"}'}),
-        ("image: borgmatic}, prepare: {image: busybox", "", "", {}),
-        (f"{WEB}, {GATEWAY}}}, agent: {{image: b, network_mode: host", "", "", {}),
-        ("image: gitea/act_runner", "", "", {}),
-        ("image: me/plex-auto-languages", "", "", {}),
-        (f"{WEB}, environment: [SMTP_URL=, DB_URL=sqlite:///a, ALLOWED_HOSTS=*]", "", "", {}),
-        (f"{WEB}, environment: [TS_HOSTNAME=mine, SERVER=gunicorn, A=s3://bucket/a, B=sqlite://data/a.db]", "", "", {}),
-        (f"{WEB}, environment: [MQTT_HOST=pi2, SMTP_HOST=mail.home, DB_HOST=localhost, SELF=http://news]", "", "", {}),
-        ("image: a, network_mode: host, environment: [MQTT_HOST=nas]", "", "", {}),
-        (f"{WEB}, environment: [DB_HOST=db]}}, b: {{image: b, container_name: db", "", "", {}),
-        (f"{WEB}, environment: [DB_HOST=db], links: ['b:db']}}, b: {{image: b", "", "", {}),
-        (f"{WEB}, environment: [DB_HOST=news-b-1]}}, b: {{image: b", "", "", {}),
-        (f"{WEB}, labels: [glance.url=news.home, logs.host=news]", "", "", {}),
-        *(
-            (f"image: openvpn, cap_add: [NET_ADMIN{more}, ports: [80]", "", "", {})
-            for more in (
-                "], devices: [/dev/net/tun]",
-                "], volumes: ['/dev/net:/dev/net']",
-                "], privileged: true",
-                ", MKNOD]",
-            )
-        ),
-        ("image: wireguard, cap_add: [NET_ADMIN], environment: [VPN_PORT=1], ports: [80]", "", "", {}),
-        (f"{WEB}, {GATEWAY}, command: 'host.docker.internal:81'}}, b: {{image: b, network_mode: host", "", "", {}),
-        ("image: ddclient}, cache: {image: redis", "", "", {}),
-        ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
-        ("image: nicolargo/glances, pid: host, environment: [GLANCES_OPT=-w --disable-process], ports: [80]", "", "", {}),
-        (
-            f"{WEB}, environment: {{TRUSTED_PROXIES: 172.16.0.0/12, MQTT_HOST: 192.168.1.9, DOMAIN: 192.168.1.60}}",
-            "",
-            "",
-            {},
-        ),
-        (f"{WEB}, {GATEWAY}, environment: {{SELF: 'host.docker.internal:80'}}", "", "", {}),
-        (f"{WEB}, dns: [172.17.0.1], environment: ['MODE=$MODE', OTHER]", "", 'old_address = "192.168.1.10"\n', {}),
-        (f"{WEB}, {JOB}", "", '[apps.news.timers.tidy]\nschedule = "@hourly"\ncommand = ["tidy"]\n', {}),
         (f"{WEB}, secrets: [key]", "\nsecrets: {key: {file: key}}", "", {"home.secrets/news-key": "sesame"}),
+        ("image: my_bot, build: ., ports: [80]", "", "", {"home.images.json": '{"docker.io/library/my_bot": "sha256:0"}'}),
         ("image: my_bot, build: ., ports: [80]", "", '[apps.news.services.news]\nimage = "ghcr.io/me/bot:1"\n', {}),
-        (
-            f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}",
-            FRONT,
-            OTHER,
-            {"other/compose.yml": "services: {postgres: {image: b, networks: [front]}}" + FRONT},
-        ),
-        (
-            "image: a, ports: ['172.17.0.1:81:80']",
-            "",
-            OTHER,
-            {"other/compose.yml": "services: {proxy: {image: caddy, ports: [80]}}"},
-        ),
     ],
 )
-def test_no_doubt_is_raised_without_a_cause(desk, capsys, keys, more, inventory, files):
+def test_what_the_inventory_provides_is_not_missed(desk, capsys, keys, more, inventory, files):
     write_service(desk, keys, more).keys(inventory).write(files)
     assert judge(capsys) == PLAIN
 
@@ -207,7 +203,9 @@ def test_up_is_not_advised_for_a_mere_tool_for_docker(desk, capsys, socket, step
     assert [words for words in ("services remove tool", "picluster up", "podman.socket") if words in output] == [step]
 
 
-@pytest.mark.parametrize(("port", "words"), [("3001:3000", "set it up at port 3001"), ("53:53", "but dns needs port")])
+@pytest.mark.parametrize(
+    ("port", "words"), [("3001:3000", "set it up at port 3001"), ("53:53", "needs port 3000 for its first-time setup")]
+)
 def test_a_setup_page_is_named_where_it_is_open(desk, capsys, port, words):
     write_service(desk, f"image: adguard/adguardhome, ports: ['{port}']", app="dns")
     assert main(["services", "add", "./dns", "--yes"]) == 0
@@ -244,32 +242,21 @@ def test_the_sites_of_one_app_share_a_warning(desk, capsys):
     assert "! a.home, b.home will be open to your whole network" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("variables", "is_doubted"), [("{}", True), ("{UPSTREAM: 10.5.0.3}", False)])
-def test_a_fixed_address_that_the_file_does_not_use_may_be_in_other_settings(desk, capsys, variables, is_doubted):
+@pytest.mark.parametrize(("variables", "is_named"), [("{}", True), ("{UPSTREAM: 10.5.0.3}", False)])
+def test_a_fixed_address_that_the_file_does_not_use_may_be_in_other_settings(desk, capsys, variables, is_named):
     resolver = "image: b, networks: {default: {ipv4_address: 10.5.0.3}}"
     desk.write({"news/compose.yml": f"services: {{news: {{{WEB}, environment: {variables}}}, dns: {{{resolver}}}}}"})
-    assert ("no container is at 10.5.0.3" in judge(capsys)) is is_doubted
+    assert ("no container is at 10.5.0.3" in "".join(add(desk, capsys))) is is_named
 
 
-@pytest.mark.parametrize("has_proxy", [False, True])
-def test_one_open_port_does_not_hide_programs_that_wait_for_a_proxy(desk, capsys, has_proxy):
-    write_service(desk, "image: caddy, ports: [80], networks: [front]" if has_proxy else WEB, FRONT)
-    services = "torrent: {image: a, ports: [6881]}, player: {image: b, expose: [8096], ports: [2222], networks: [front]}"
-    desk.write({"media/compose.yml": f"services: {{{services}}}{FRONT}"})
-    assert main(["services", "add", "./media", "--yes"]) == 0
-    assert ("uses the exposed ports of player" in capsys.readouterr().out) is not has_proxy
-
-
-def test_a_folder_in_the_place_of_a_file_is_doubted(desk, capsys):
+def test_a_folder_in_the_place_of_a_file_is_named(desk, capsys):
     write_service(desk, f"{WEB}, volumes: ['./settings:/etc/caddy/Caddyfile']").write({"news/settings/other": ""})
-    assert "the folder settings is mounted as /etc/caddy/Caddyfile" in judge(capsys)
+    assert "the folder settings is mounted as /etc/caddy/Caddyfile" in "".join(add(desk, capsys))
 
 
-@pytest.mark.parametrize(
-    ("keys", "is_job"), [("", True), (", expose: [9100]", False), (", networks: {default: {aliases: [metrics]}}", False)]
-)
-def test_a_server_that_restarts_on_failure_is_not_called_one_off(desk, capsys, keys, is_job):
-    write_service(desk, f"image: a, restart: on-failure{keys}", app="side")
+@pytest.mark.parametrize(("policy", "is_job"), [("no", True), ("on-failure", False)])
+def test_a_worker_that_restarts_on_failure_is_not_called_one_shot(desk, capsys, policy, is_job):
+    write_service(desk, f"image: a, restart: '{policy}'", app="side")
     assert main(["services", "add", "./side", "--yes"]) == 0
     assert ("one-shot container runs again" in capsys.readouterr().out) is is_job
 
@@ -280,56 +267,15 @@ def test_a_file_whose_services_are_commented_out_is_still_a_compose_file(desk, c
     assert "it has no services. Add one" in " ".join(capsys.readouterr().err.split())
 
 
-@pytest.mark.parametrize(("ports", "is_doubted"), [("[6881]", True), ("[6881, '81:8080']", False)])
-def test_a_web_port_in_a_variable_counts_as_exposed(desk, capsys, ports, is_doubted):
-    write_service(desk, f"image: a, ports: {ports}, environment: [WEBUI_PORT=8080], networks: [front]", FRONT, app="side")
-    assert main(["services", "add", "./side", "--yes"]) == 0
-    assert ("uses the exposed ports of side" in capsys.readouterr().out) is is_doubted
-
-
-@pytest.mark.parametrize(("tool", "is_advised"), [("traefik:3", False), ("watchtower", True)])
-def test_what_is_left_of_a_proxy_is_not_told_to_add_that_proxy(desk, capsys, tool, is_advised):
-    keys = f"image: '{tool}', volumes: ['/run/docker.sock:/s']}}, demo: {{image: a, networks: [front]"
-    write_service(desk, keys, FRONT, app="side")
-    assert main(["services", "add", "./side", "--yes"]) == 0
-    output = " ".join(capsys.readouterr().out.split())
-    assert ("it is unreachable" in output, "add the proxy" in output) == (True, is_advised)
-
-
 @pytest.mark.parametrize(
-    ("name", "is_there", "is_doubted"),
+    ("name", "is_there", "is_named"),
     [("login.json", False, True), ("login.xml", False, True), ("login.json", True, False), ("data", False, False)],
 )
-def test_a_missing_file_is_named_even_if_it_may_be_written(desk, capsys, name, is_there, is_doubted):
+def test_a_missing_file_is_named_even_if_it_may_be_written(desk, capsys, name, is_there, is_named):
     write_service(desk, f"{WEB}, volumes: ['./{name}:/app/{name}']", app="side")
     desk.write({f"side/{name}": "{}"} if is_there else {})
     assert main(["services", "add", "./side", "--yes"]) == 0
-    assert (f"but there is no {name}" in " ".join(capsys.readouterr().out.split())) is is_doubted
-
-
-@pytest.mark.parametrize(
-    ("keys", "is_doubted"),
-    [
-        ("image: cloudflared, command: 'run --token ${MY_TOKEN}'", True),
-        (f"{WEB}, entrypoint: [a, '--key=$MY_TOKEN']", True),
-        ("image: cloudflared, environment: ['TUNNEL_TOKEN=$MY_TOKEN']", True),
-        ("image: mariadb, ports: [3306], volumes: ['./db:/db'], env_file: .env", True),
-        ("image: postgres, ports: [5432], volumes: ['./db:/db'], env_file: .env", False),
-        (f"{WEB}, env_file: .env, command: 'a $FLAGS ${{MY_TOKEN:-}} $$MY_TOKEN'", False),
-    ],
-)
-def test_an_empty_secret_is_doubted_where_a_program_needs_it(desk, capsys, keys, is_doubted):
-    write_service(desk, keys).write({"news/.env": "MY_TOKEN=\nMYSQL_ROOT_PASSWORD=\nFLAGS=\n"})
-    verdict = judge(capsys)
-    assert (verdict[0], " is empty" in verdict) == ("✓", is_doubted), verdict
-
-
-@pytest.mark.parametrize(
-    ("value", "text", "is_doubted"), [("$UPS", "", True), ("$UPS", "TZ=UTC", False), ("${UPS:-a}", "", False)]
-)
-def test_an_env_file_without_any_value_is_taken_for_a_template(desk, capsys, value, text, is_doubted):
-    write_service(desk, f"{WEB}, environment: ['A={value}']").write({"news/.env": f"UPS=\nLOGIN=\n{text}"})
-    assert ("UPS is empty, like all variables in .env" in judge(capsys)) is is_doubted
+    assert (f"It mounts {name}" in " ".join(capsys.readouterr().out.split())) is is_named
 
 
 def test_a_middleware_of_a_service_that_has_to_be_built_is_found(desk, capsys):

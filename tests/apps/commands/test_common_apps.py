@@ -48,7 +48,7 @@ def add(tmp_path, monkeypatch, capsys):
             "watch",
             "✓",
         ),
-        ("a: {image: links, networks: [proxy]}", PROXY, 0, "add the proxy of its network proxy", "✓"),
+        ("a: {image: links, networks: [proxy]}", PROXY, 0, "shared network proxy", "add the proxy"),
         (
             "a: {image: a, ports: ['10.1.1.1:80:80', '81:81']}, b: {image: b, ports: ['10.1.1.2:80:80']}",
             "",
@@ -56,8 +56,8 @@ def add(tmp_path, monkeypatch, capsys):
             "both use",
             "✓",
         ),
-        ("a: {image: dns, ports: ['10.1.1.1:53:53/udp']}", "", 0, "from other machines, remove 10.1.1.1", "Add a site"),
-        ("a: {image: links}", "", 0, "it is unreachable", "proxy"),
+        ("a: {image: dns, ports: ['10.1.1.1:53:53/udp']}", "", 0, "from other machines, remove 10.1.1.1", "sites"),
+        ("a: {image: links}", "", 0, "none open to your network", "proxy"),
         ("a: {build: ., networks: [proxy]}", PROXY, 2, "--from", "do not resolve"),
         (f"a: {{image: pad, {WEB}, env_file: /opt/none/pad.env}}", "", 2, "use only its file name", "next to"),
     ],
@@ -70,8 +70,8 @@ def test_add_says_what_applies_and_nothing_else(add, services, more, code, said,
 
 def test_no_site_is_advised_where_one_is_added(add):
     vault = "a: {image: vaultwarden/server, ports: ['127.0.0.1:8000:80']}"
-    assert "Add a site with" in add(vault)
-    assert "Add a site with" not in add(vault, "site=vault.home", "port=8000")
+    assert "docs sites" in add(vault)
+    assert "docs sites" not in add(vault, "site=vault.home", "port=8000")
 
 
 def test_a_secret_of_several_lines_is_in_no_unit(add, tmp_path):

@@ -191,7 +191,7 @@ def test_a_device_under_volumes_is_a_condition_for_failover(tmp_path, path, ties
     assert desk.services()["news-web"].devices == ((path,) if ties_it else ())
     condition = (
         f"only where {path} is plugged in"
-        if not path.startswith(("/dev/dri", "/dev/bus"))
+        if not path.startswith(("/dev/dri", "/dev/bus", "/dev/zigbee"))
         else f"if each of its Pis has {path}"
     )
     assert (condition in describe_survival_of_all(read_inventory(desk.path))[0]) is is_named

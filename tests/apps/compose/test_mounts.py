@@ -62,8 +62,8 @@ def test_an_import_warns_that_a_share_would_become_a_volume():
     {
         "by its project": ("driver: local, labels: [a]", f"{DOCKER}/old_data/_data", ""),
         "by its own name": ("name: mine", f"{DOCKER}/mine/_data", ""),
-        "external": ("external: true", f"{DOCKER}/data/_data", "private to these services"),
-        "external, in the old form": ("external: {name: mine}", f"{DOCKER}/mine/_data", "private to these services"),
+        "external": ("external: true", f"{DOCKER}/data/_data", ""),
+        "external, in the old form": ("external: {name: mine}", f"{DOCKER}/mine/_data", ""),
         "in a directory": ("driver_opts: {o: bind, device: /opt/a/}", "/opt/a", ""),
         "in a relative one": ("driver_opts: {device: ./a}", f"{DOCKER}/old_data/_data", "does not recognise the device"),
         "on a disk": ("driver_opts: {type: ext4, device: /dev/sda1}", f"{DOCKER}/old_data/_data", "on the disk /dev/sda1"),

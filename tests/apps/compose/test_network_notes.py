@@ -26,11 +26,10 @@ def test_what_is_not_carried_over(service, network, notes):
     assert said(with_network(service, network).left) == notes
 
 
-@cases("value, is_noted", {"Docker's gateway": ("172.17.0.1", True), "in the home": ("192.168.1.5", False)})
-def test_an_address_of_docker_in_the_environment_is_named(value, is_noted):
-    imported = converted(f"services: {{app: {{image: a, environment: {{HOST: 'http://{value}:80'}}}}}}")
-    note = f"1: services.app.environment.HOST: {value} looks like an address in a Docker network"
-    assert said(imported.changed) == [note] * is_noted
+@cases("value, is_noted", {"Docker's gateway": ("172.18.0.1", True), "in the home": ("192.168.1.5", False)})
+def test_a_name_server_in_a_network_of_docker_is_named(value, is_noted):
+    imported = converted(f"services: {{app: {{image: a, dns: {value}}}}}")
+    assert said(imported.changed) == [f"1: services.app.dns: {value} is in a Docker network"] * is_noted
 
 
 @pytest.mark.parametrize("keys", ["ports: ['80:80']", "dns: 192.168.1.1"])

@@ -74,7 +74,7 @@ def test_a_link_has_one_decision_whichever_end_moves(tmp_path, value, moving, ou
     assert (decision.outcome.value, decision.new) == (outcome, new)
     assert f"(in {data / 'settings.yaml' if is_in_file else 'MQTT_HOST'})" in decision.text
     assert "sesame" not in plan.text + "".join(plan.describe())
-    assert all((", but " in plan.qualify_verdict(app, "✓ it can.")) is (outcome != "moves") for app in moving.split())
+    assert decision.needs_attention is (outcome != "moves")
     if outcome == "moves":
         assert form_groups(load(plan.text, str(tmp_path / "home.toml")), ["notes", "mqtt"]) == [("mqtt", "notes")]
 

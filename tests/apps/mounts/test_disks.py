@@ -114,12 +114,12 @@ def test_a_disk_that_is_left_lacks_the_folders_that_were_copied(desk, monkeypatc
     ("mount", "is_plain"),
     [
         *((mount, False) for mount in ("/mnt/nas/a:/a", "/data:/a:rshared", "/var/lib:/a", "/etc/ssl/private:/a", "/:/a")),
-        ("/opt/certificates:/a:ro", False),
+        ("/opt/certificates:/a:ro", True),
         *((mount, True) for mount in ("/mnt/nas/a:/a:ro", "/:/a:ro,rslave", "/etc/localtime:/a", "/lib/modules:/a")),
         ("../settings:/a:ro", True),
     ],
 )
-def test_an_app_that_writes_unprotected_data_or_reads_an_empty_folder_gets_no_plain_tick(desk, capsys, mount, is_plain):
+def test_an_app_that_writes_unprotected_data_gets_no_plain_tick(desk, capsys, mount, is_plain):
     write_app(desk, "news", mount)
     assert main(["services", "add", "./news", "--yes", f"--set=shares={'/mnt/nas' * ('nas' in mount)}"]) == 0
     [verdict] = (line for line in capsys.readouterr().out.splitlines() if line.startswith("✓"))

@@ -108,7 +108,7 @@ def test_each_route_gets_one_decision_and_goes_with_its_app(desk, capsys):
     assert "hidden stays with Docker and does not publish port 80" in said
     assert "the password hash of bert, whose new password is in" in said
     assert said.count("bypass this access rule") == said.count("bypass this access rule at port 9090") == 1
-    assert ", but notes.home/admin stays closed." in said
+    assert "! notes.home/admin cannot become a site" in said
     run("add", "--from=localhost")
     assert read_sites(desk) == MOVED | STAYING
     users = {file.stem: (file.read_text(), file.stat().st_mode & 0o777) for file in secrets.glob("*.htpasswd")}
@@ -191,4 +191,4 @@ def test_the_owners_site_for_a_port_that_moves_away_is_named(desk, capsys):
     run("add", "--from=localhost:prom")
     said = capsys.readouterr().out
     assert 'service = "prom/web" and port = 80' in said
-    assert said.endswith(", but prom.home/own points to the old machine.\n")
+    assert "! prom.home/own points to the old machine" in said

@@ -6,7 +6,6 @@ from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.inventory.survival import can_survive_node_failure
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.json_form import collect_version_settings
 from picluster.services.links.calls import describe_cut_links, form_groups, list_called_apps, list_links
@@ -121,26 +120,6 @@ def test_a_wrong_key_is_one_mistake(tmp_path, line):
     with pytest.raises(InventoryError) as caught:
         write_home(tmp_path, mqtt=(BROKER, line))
     assert [mistake.key for mistake in caught.value.mistakes] == [f"apps.mqtt.{line.split()[0]}"]
-
-
-@pytest.mark.parametrize(
-    ("beside", "other", "is_reached"),
-    [
-        ("", BROKER, False),
-        ("tunnel: {image: cloudflare/cloudflared}", BROKER, True),
-        ("", "tunnel: {image: cloudflare/cloudflared, networks: [proxy]}", True),
-        ("", "tunnel: {image: cloudflare/cloudflared}", False),
-        ("", "web: {image: caddy, networks: [proxy], ports: [80]}", True),
-        ("", "web: {image: a, networks: [proxy], environment: [HOST=notes]}", True),
-        (SENSOR, BROKER, True),
-    ],
-)
-def test_an_app_without_a_port_needs_a_tunnel_a_proxy_or_a_link(tmp_path, beside, other, is_reached):
-    inventory = write_home(tmp_path, notes=f"notes: {{image: a, networks: [default, proxy]}}, {beside}", other=other)
-    assert (
-        can_survive_node_failure(inventory, "notes", [service for service in inventory.services if service.app == "notes"])
-        is is_reached
-    )
 
 
 @pytest.mark.parametrize(("named", "open_ports"), [("notes/web", []), ("notes-web", []), ("notes/admin", [8080])])

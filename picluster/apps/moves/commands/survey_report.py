@@ -10,7 +10,7 @@ from picluster.apps.commands.shared_notes import GroupedNotes
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
-from picluster.apps.routes.decisions import RouteOutcome, describe_route_decisions, qualify_verdict
+from picluster.apps.routes.decisions import RouteOutcome, describe_route_decisions
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.layout import format_table
 from picluster.inventory.apps import services_named
@@ -28,7 +28,7 @@ def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool = 
     rows = [("  found", "would become")]
     for candidate in proposal.candidates:
         if app := candidate.added:
-            rows.append((f"{'!' if _has_reservation(app, proposal) else '✓'} {app.name}", _describe_app(app, proposal)))
+            rows.append((f"{'✓' if _can_survive(app.name, proposal) else '!'} {app.name}", _describe_app(app, proposal)))
         else:
             rows.append((f"· {candidate.name}", _describe_refusal(candidate, proposal)))
     yield from format_table(rows)
@@ -113,7 +113,7 @@ def describe_added_apps(proposal: Proposal, *, dry_run: bool, verbose: bool = Fa
     is_loss_stated = bool(keep_lines) and len(losses_s) > 1 and len(set(losses_s)) == 1
     for app in apps:
         if verbose or _has_reservation(app, proposal) or (losses_s and not is_loss_stated):
-            yield _describe_verdict(app, proposal, with_loss=not is_loss_stated)
+            yield _describe_survival(app.name, proposal, with_loss=not is_loss_stated)
 
 
 def _quote_sections(sections: str) -> list[str]:
@@ -132,13 +132,8 @@ def _describe_survival(app: str, proposal: Proposal, *, with_loss: bool = True) 
     return describe_survival(proposal.inventory, app, services, with_loss=with_loss, obstacle=obstacle, doubt=doubt)
 
 
-def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -> str:
-    verdict = app.add_doubts(_describe_survival(app.name, proposal, with_loss=with_loss))
-    return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.decisions))
-
-
 def _has_reservation(app: PlannedApp, proposal: Proposal) -> bool:
-    return _describe_verdict(app, proposal, with_loss=False) != f"✓ {app.name} {APP_SURVIVES}."
+    return _describe_survival(app.name, proposal, with_loss=False) != f"✓ {app.name} {APP_SURVIVES}."
 
 
 def build_candidate_json(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
