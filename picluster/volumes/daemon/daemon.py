@@ -140,7 +140,7 @@ class Replicator:
                 raise
             threading.Event().wait(RETRY_S)
         if self._starts is not None:  # only now, since the recorder would take a long wait for the end of the start
-            self._starts.begin_recording(service)
+            self._starts.begin_recording(service, self._record.takeovers_ns.copy())
         self._note_role(volume)
         try:
             with self._owner_locks[name]:

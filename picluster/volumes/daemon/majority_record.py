@@ -29,6 +29,8 @@ class MajorityRecord:
         self._node = node
         self._differing_answers: dict[str, Mapping[str, Record]] = {}
         """The answers of the last comparison that found a difference, by volume. A write hears only the quickest voters."""
+        self.takeovers_ns: dict[str, int] = {}
+        """When this node last began a turn after that of another node, by volume."""
 
     def read(self, volume: Volume) -> Record:
         """Return the volume's newest record, as soon as enough voters have answered. Raises VolumeWaitsError."""
@@ -62,6 +64,8 @@ class MajorityRecord:
             raise VolumeWaitsError(f"waits for the post-recovery inventory (epoch {epoch_of(turn)}). Run picluster up")
         writer = RecordWriter(self._node.name, turn, before.current, identity, before.floor)
         self.write(volume, writer, before.current)
+        if before.writer not in ("", self._node.name):
+            self.takeovers_ns[volume.name] = self._node.now_ns()
         return writer
 
     def claim_new(self, volume: Volume) -> None:

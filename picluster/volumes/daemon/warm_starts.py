@@ -18,14 +18,16 @@ from picluster.volumes.rules.messages import Noted, TakeStartList
 
 INITIAL_DELAY_S = 10.0
 """The wait before the first reading. After a boot, the services that start here need the card first."""
+PAUSE_S = 10.0
+"""The least time between two readings, so that the lists of many services are read together."""
 RETRY_S = 30.0
 READ_S = 600.0
 SEND_AGAIN_S = 6 * 3_600
 """The list is sent again for a node that has got a new card."""
 PIECE_BYTES = 1 << 18
 LONGEST_BYTES = 16 << 20
-MOST_RECORDERS = 20
-"""Their cost grows with the square of their number. A service beyond this gets its list at a later start."""
+TAKEOVER_S = 120
+"""A start belongs to a takeover for so long after any volume has come from another node."""
 
 
 class WarmStarts:
@@ -33,10 +35,6 @@ class WarmStarts:
         self._node = node
         self._lists = lists
         self._recording = {service: threading.Lock() for service in lists.volumes}
-        self._listed_services: set[str] = set()
-        """The services that have a list."""
-        self._started_services: set[str] = set()
-        """The services that have run here since this process began."""
         self._saving = threading.Lock()
         self._sent_ns: dict[tuple[str, str], int] = {}
         """When a node last confirmed a service's present list, by service and node."""
@@ -48,16 +46,16 @@ class WarmStarts:
         self._recording = {service: threading.Lock() for service in volumes} | self._recording
         self._lists.volumes = volumes
 
-    def begin_recording(self, service: str) -> None:
-        """Start recording, in the background, which files a starting service opens.
+    def begin_recording(self, service: str, takeovers_ns: Mapping[str, int]) -> None:
+        """Start recording, in the background, which files a starting service opens. `takeovers_ns` says when each volume
+        last came from another node.
 
-        Each recorder sees every file that the node opens, which slows starts down. So a service that has a list keeps it at
-        its first start on this node, as in a takeover, and while another start is recorded.
+        The recorder slows starts down, so a takeover has none. Only a service that lacks a list, and is not being taken
+        over itself, is recorded meanwhile: it may not start again for months.
         """
-        is_first_start = service not in self._started_services
-        self._started_services.add(service)
-        recorder_count = sum(lock.locked() for lock in self._recording.values())
-        if recorder_count >= MOST_RECORDERS or (service in self._listed_services and (is_first_start or recorder_count)):
+        since_ns = self._node.now_ns() - TAKEOVER_S * NS_PER_S
+        taken_volumes = [volume for volume, taken_ns in takeovers_ns.items() if taken_ns > since_ns]
+        if taken_volumes and (self._lists.volumes.get(service) in taken_volumes or self._has_list(service)):
             return
         if service in self._recording and self._recording[service].acquire(blocking=False):
             threading.Thread(target=self._record_start, args=(service,), daemon=True).start()
@@ -87,22 +85,18 @@ class WarmStarts:
         while not ended.is_set():
             self._list_changed.clear()
             self.send_and_read_ahead()
-            self._list_changed.wait(RETRY_S)
+            ended.wait(PAUSE_S)
+            self._list_changed.wait(RETRY_S - PAUSE_S)
 
     def send_and_read_ahead(self) -> None:
         """Send the lists of the services that run here to their peers, and read the files of the other services into memory
         if that is due.
 
-        Reading is due every `READ_S`, and after a new list has arrived. The services that have a list are remembered. An
-        OSError is only logged.
+        Reading is due every `READ_S`, and after a new list has arrived. An OSError is only logged.
         """
         running_services = [service for service in self._lists.volumes if self._is_running_here(service)]
-        self._started_services.update(running_services)
         now_ns = self._node.now_ns()
         try:
-            self._listed_services |= {
-                service for service in self._lists.volumes.keys() - self._listed_services if self._lists.load(service)
-            }
             for service in running_services:
                 self._send_list(now_ns, service)
             if self._read_ns is None or now_ns >= self._read_ns + READ_S * NS_PER_S:
@@ -125,13 +119,17 @@ class WarmStarts:
         finally:
             self._recording[service].release()
 
+    def _has_list(self, service: str) -> bool:
+        with suppress(OSError):
+            return bool(self._lists.load(service))
+        return False
+
     def _save_if_changed(self, service: str, content: bytes) -> bool:
         """Save a service's list of start files if it differs from the stored one, and return whether it did. Raises
         OSError."""
         with self._saving:
             if is_new := content != self._lists.load(service):
                 self._lists.save(service, content)
-                self._listed_services.add(service)
         return is_new
 
     def _send_list(self, now_ns: int, service: str) -> None:

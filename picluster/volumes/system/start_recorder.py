@@ -1,6 +1,10 @@
-"""Prints the files that a service opens while it starts, each path followed by a zero byte (man 7 fanotify).
+"""Prints the files that services open while they start (man 7 fanotify).
 
-    python3 -IS start_recorder.py SLICE
+    python3 -IS start_recorder.py
+
+Each line of input names a slice whose start begins. When that start is over, the output gets a line `SLICE LENGTH`, and
+then so many bytes of paths, each followed by a zero byte. The program ends with its input. It sees every file that the node
+opens, so one process records all starts.
 
 It watches the root file system, and those of containers that have just been created. A container's file is printed as its
 path in the image's layer, which is the same on every node. It imports little, since it has to be ready before the service.
@@ -14,6 +18,7 @@ import os
 import select
 import struct
 import sys
+import threading
 import time
 
 QUIET_S = 10.0
@@ -32,20 +37,42 @@ EVENT = struct.Struct("=16xii")
 EVENTS_PER_READ = 200
 """Each event that is read takes a descriptor."""
 GATHER_S = 0.02
+_PRINTING = threading.Lock()
 Identity = tuple[int, int]
 """Size and time of change, which a file has in its layer too."""
 
 
-class OpenedFiles:
-    """The files that the processes of one slice open."""
+class Start:
+    """The start of one slice."""
 
-    def __init__(self, slice_name: str) -> None:
-        """Open a fanotify descriptor that watches nothing yet. Raises OSError."""
+    def __init__(self) -> None:
         self.files: dict[tuple[str, Identity], None] = {}
         """The opened files, in the order of their first opening."""
-        self.layers: list[str] = []
-        self._slice = f"/{slice_name}/".encode()
-        self._slice_pids: set[int] = set()
+        self._began_s = time.monotonic()
+        self._last_new_file_s = self._began_s
+
+    def add(self, file: tuple[str, Identity], *, is_own: bool) -> None:
+        """A file that another service may have opened does not prolong the start, or none would end on a busy node."""
+        if is_own and file not in self.files:
+            self._last_new_file_s = time.monotonic()
+        self.files[file] = None
+
+    def is_over(self) -> bool:
+        end_s = min(self._last_new_file_s + QUIET_S, self._began_s + LONGEST_S)
+        return time.monotonic() >= end_s or len(self.files) >= MOST_FILES
+
+
+class OpenedFiles:
+    """The files that the processes of starting slices open."""
+
+    def __init__(self) -> None:
+        """Open a fanotify descriptor that watches nothing yet. Raises OSError."""
+        self.starts: dict[str, Start] = {}
+        """The starts that are being recorded, by the name of their slice."""
+        self.layers: dict[str, None] = {}
+        self._slices_by_pid: dict[int, str] = {}
+        self._searched_layers: dict[tuple[str, Identity], int] = {}
+        """How many of the layers lack a file. Every start opens the same files of the node."""
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._libc.fanotify_mark.argtypes = (ctypes.c_int, ctypes.c_uint, ctypes.c_uint64, ctypes.c_int, ctypes.c_char_p)
         self.events: int = self._libc.fanotify_init(FAN_CLOEXEC | FAN_NONBLOCK, os.O_RDONLY | os.O_NONBLOCK | os.O_LARGEFILE)
@@ -63,77 +90,96 @@ class OpenedFiles:
         container_folder = merged.removesuffix("/merged")
         try:
             with open(f"{container_folder}/lower", encoding="utf-8") as lower:
-                self.layers += [os.path.realpath(f"{container_folder}/../{link}") for link in lower.read().split(":")]
+                links = lower.read().split(":")
         except OSError:
             return
+        self.layers |= dict.fromkeys(os.path.realpath(f"{container_folder}/../{link}") for link in links)
 
     def read(self) -> None:
-        """Read all pending events, and remember the files that processes of the slice have opened."""
+        """Read all pending events, and add each file to the start that has opened it."""
         while True:
             try:
                 events = os.read(self.events, EVENTS_PER_READ * EVENT.size)
             except OSError:  # none is left, or its file cannot be opened
                 return
             opened = [(descriptor, pid) for descriptor, pid in EVENT.iter_unpack(events) if descriptor >= 0]
-            self._slice_pids.update(filter(self._is_in_slice, {pid for _, pid in opened} - self._slice_pids))
+            starts_by_pid = {pid: self._find_starts(pid) for pid in {pid for _, pid in opened}}
             for descriptor, pid in opened:
-                if pid in self._slice_pids and (status := os.fstat(descriptor)).st_size:
-                    self.files[os.readlink(f"/proc/self/fd/{descriptor}"), (status.st_size, status.st_mtime_ns)] = None
+                if starts_by_pid[pid] and (status := os.fstat(descriptor)).st_size:
+                    file = (os.readlink(f"/proc/self/fd/{descriptor}"), (status.st_size, status.st_mtime_ns))
+                    for start in starts_by_pid[pid]:
+                        start.add(file, is_own=pid in self._slices_by_pid)
                 os.close(descriptor)
 
-    def paths(self) -> list[str]:
-        """Return the paths that the opened files have outside the running container: on the node, or in an image layer. A
-        library of the same package is alike in both places, and then both count."""
+    def list_paths(self, start: Start) -> list[str]:
+        """Return the paths that a start's files have outside the running container: on the node, or in an image layer. A
+        library of the same package is alike in both places, and then both count. This may run in another thread."""
         host_paths = []
-        layers = list(self.layers)
-        for path, identity in self.files:
+        all_layers = list(self.layers)
+        own_layers: list[str] = []
+        for file in start.files:
+            path, identity = file
             if _read_identity(path) == identity:
                 host_paths.append(path)
-            if (layer := next((layer for layer in layers if _read_identity(layer + path) == identity), None)) is not None:
+            layers = own_layers + all_layers[self._searched_layers.get(file, 0) :]
+            if (layer := next((layer for layer in layers if _read_identity(layer + path) == identity), None)) is None:
+                self._searched_layers[file] = len(all_layers)
+            else:
                 host_paths.append(layer + path)
-                layers.insert(0, layers.pop(layers.index(layer)))
+                own_layers = list(dict.fromkeys((layer, *own_layers)))
         return host_paths
 
-    def _is_in_slice(self, pid: int) -> bool:
-        """Return whether a process belongs to the watched slice. One that has ended already counts, since a file too many
-        does no harm. The PID 0 is a process of another namespace."""
-        try:
-            with open(f"/proc/{pid}/cgroup", "rb") as groups:
-                return self._slice in groups.read().replace(b"\n", b"/")
-        except OSError:
-            return pid != 0
+    def _find_starts(self, pid: int) -> list[Start]:
+        """Return the start to which a process belongs, if any. An unknown one that has ended counts for all starts, since a
+        file too many does no harm. The PID 0 is a process of another namespace."""
+        if pid not in self._slices_by_pid:
+            try:
+                with open(f"/proc/{pid}/cgroup", "rb", buffering=0) as groups:
+                    names = os.fsdecode(groups.read()).replace("\n", "/").split("/")
+            except OSError:
+                return list(self.starts.values()) if pid else []
+            if (name := next((name for name in names if name in self.starts), None)) is None:
+                return []  # it may still be moved into a slice
+            self._slices_by_pid[pid] = name
+        start = self.starts.get(self._slices_by_pid[pid])
+        return [start] if start else []
 
 
-def record(slice_name: str, quiet_s: float = QUIET_S) -> list[str]:
-    """Return the paths of the files that a slice's processes open, once they have opened no new one for `quiet_s`. Raises
-    OSError.
-
-    `slice_name` names the systemd slice. The recording also ends after `LONGEST_S`, or at `MOST_FILES` files.
-    """
-    opened_files = OpenedFiles(slice_name)
-    mount_poll = select.poll()
+def record_starts() -> None:
+    """Record the start of each slice that the input names, until that ends. Raises OSError."""
+    opened_files = OpenedFiles()
     opened_files.watch("/")
     with open("/proc/self/mounts", "rb", buffering=0) as mounts:
         container_mounts = _parse_container_mounts(mounts.read())
         for merged in filter(is_just_created, container_mounts):
             opened_files.watch_container(merged)
-        mount_poll.register(mounts, select.POLLPRI)
-        began_s = time.monotonic()
-        last_new_file_s = began_s
-        while (
-            time.monotonic() < min(last_new_file_s + quiet_s, began_s + LONGEST_S) and len(opened_files.files) < MOST_FILES
-        ):
-            if mount_poll.poll(GATHER_S * 1_000):
+        poll = select.poll()
+        poll.register(mounts, select.POLLPRI)
+        poll.register(sys.stdin, select.POLLIN)
+        while True:
+            ready = dict(poll.poll(GATHER_S * 1_000))
+            if sys.stdin.fileno() in ready:
+                if not (names := os.read(sys.stdin.fileno(), 1 << 16)):  # all that a pipe holds, so no line is cut
+                    return
+                opened_files.starts |= {name: Start() for name in names.decode().split()}
+            if mounts.fileno() in ready:
                 mounts.seek(0)
-                for merged in _parse_container_mounts(mounts.read()) - container_mounts:
-                    container_mounts.add(merged)
+                earlier_mounts = container_mounts
+                container_mounts = _parse_container_mounts(mounts.read())
+                for merged in container_mounts - earlier_mounts:
                     opened_files.watch_container(merged)
-            count = len(opened_files.files)
             opened_files.read()
-            if len(opened_files.files) > count:
-                last_new_file_s = time.monotonic()
-    os.close(opened_files.events)
-    return opened_files.paths()
+            for name in [name for name, start in opened_files.starts.items() if start.is_over()]:
+                # Another container's overlay may come and go while the paths are looked up.
+                arguments = (opened_files, name, opened_files.starts.pop(name))
+                threading.Thread(target=_print_start, args=arguments, daemon=True).start()
+
+
+def _print_start(opened_files: OpenedFiles, slice_name: str, start: Start) -> None:
+    with _PRINTING:
+        content = b"".join(os.fsencode(path) + b"\0" for path in opened_files.list_paths(start))
+        sys.stdout.buffer.write(f"{slice_name} {len(content)}\n".encode() + content)
+        sys.stdout.buffer.flush()
 
 
 def is_just_created(merged: str) -> bool:
@@ -147,8 +193,7 @@ def is_just_created(merged: str) -> bool:
 
 def _parse_container_mounts(mounts: bytes) -> set[str]:
     """Return the mount points of the containers' root file systems, from the text of /proc/self/mounts."""
-    lines = (line.split() for line in os.fsdecode(mounts).splitlines())
-    return {fields[1] for fields in lines if fields[2:3] == ["overlay"] and fields[1].endswith("/merged")}
+    return {os.fsdecode(line.split()[1]) for line in mounts.splitlines() if b"/merged overlay " in line}
 
 
 def _read_identity(path: str) -> Identity | None:
@@ -161,4 +206,4 @@ def _read_identity(path: str) -> Identity | None:
 
 
 if __name__ == "__main__":
-    sys.stdout.buffer.write(b"".join(os.fsencode(path) + b"\0" for path in record(sys.argv[1])))
+    record_starts()

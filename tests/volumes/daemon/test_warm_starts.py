@@ -1,16 +1,18 @@
 """The list of the files of a start gets from the node that started a service to its successor, which reads them."""
 
 import threading
+import time
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from picluster.core.measures import NS_PER_S
 from picluster.errors import VolumeError
-from picluster.volumes.daemon.warm_starts import LONGEST_BYTES, READ_S, SEND_AGAIN_S, WarmStarts
+from picluster.volumes.daemon.warm_starts import LONGEST_BYTES, READ_S, SEND_AGAIN_S, TAKEOVER_S, WarmStarts
 from picluster.volumes.rules import messages
 from picluster.volumes.system.start_lists import StartListFiles
-from tests.patience import until
+from tests.patience import PATIENCE_S, until
 from tests.volumes.daemon import house
 
 
@@ -39,7 +41,7 @@ class Pair:
         self.holder, self.successor = (WarmStarts(self._node(name), lists) for name, lists in self.lists.items())
 
     def start(self):
-        self.holder.begin_recording("home")
+        self.holder.begin_recording("home", {})
         until(lambda: not self.holder._recording["home"].locked(), "the start is over")
         self.turns()
 
@@ -108,35 +110,62 @@ def test_a_list_of_an_unknown_service_or_without_an_end_is_refused(tmp_path, ser
     assert not list(tmp_path.iterdir())
 
 
-def test_a_start_is_recorded_only_when_its_volume_is_open():
-    nodes = house.House(house.DIARY)
-    was_open = []
-    nodes.replicators["pi1"]._starts = SimpleNamespace(begin_recording=lambda _: was_open.append(nodes.disks["pi1"].mounted))
+class Recordings(house.House):
+    """The real replicators open the volumes. `recorded` has the node and the service of each recorded start."""
+
+    def __init__(self, directory):
+        super().__init__()
+        self.volumes["album"] = replace(house.ALBUM, nodes=("pi2", "pi1"))
+        self.recorded, self.skipped_s = [], 0
+        for name, replicator in self.replicators.items():
+            lists = Lists(directory / name)
+            lists.volumes = {"web": "diary", "db": "diary", "photos": "album"}
+            lists.record = lambda service, name=name: self.recorded.append((name, service, self.disks[name].mounted))
+            node = replace(replicator._node, now_ns=lambda: time.monotonic_ns() + self.skipped_s * NS_PER_S)
+            replicator._starts = WarmStarts(node, lists)
+
+    def start_services(self, name, *services):
+        """Return which of them were recorded."""
+        self.recorded.clear()
+        starts = self.replicators[name]._starts
+        for service in services:
+            self.replicators[name].open(starts._lists.volumes[service], service)
+        until(lambda: not any(lock.locked() for lock in starts._recording.values()), "the starts are over")
+        assert all(node == name and is_mounted for node, _, is_mounted in self.recorded)
+        return sorted(service for _, service, _ in self.recorded)
+
+
+@pytest.mark.parametrize("has_lists", [False, True])
+def test_no_start_of_a_takeover_is_recorded_but_first_starts_and_later_restarts_are(tmp_path, has_lists):
+    nodes = Recordings(tmp_path)
+    for service in ("web", "db", "photos") if has_lists else ():
+        nodes.replicators["pi2"]._starts._lists.save(service, b"/bin/sh\0")
     try:
-        nodes.start("pi1")
+        nodes.holder = "pi1"
+        assert nodes.start_services("pi1", "db", "web") == ["db", "web"]
+        until(lambda: nodes.disks["pi2"].copies, "the successor has a copy")
+        nodes.until_current("pi1", "pi2")
+        nodes.cut("pi1")
+        nodes.holder = "pi2"
+        assert nodes.start_services("pi2", "db", "web", "web") == []
+        nodes.boot("pi1")
+        nodes.album_holder = "pi2"
+        assert nodes.start_services("pi2", "photos") == ([] if has_lists else ["photos"])
+        nodes.skipped_s = TAKEOVER_S
+        assert nodes.start_services("pi2", "web", "photos") == ["photos", "web"]
     finally:
         nodes.up.clear()
-    assert was_open == [True]
 
 
-def test_a_takeover_is_not_slowed_by_a_recording_but_the_next_restart_is_recorded(tmp_path):
-    pair, recorded = Pair(tmp_path), []
-    pair.start()
-    pair.turns(READ_S)
-    pair.lists["pi2"].record = recorded.append
-    for expected in ([], ["home"]):
-        pair.successor.begin_recording("home")
-        until(lambda: not pair.successor._recording["home"].locked(), "the start is over")
-        assert recorded == expected
-
-
-def test_the_first_starts_of_many_apps_are_not_all_recorded_at_once(tmp_path):
-    pair, is_over = Pair(tmp_path), threading.Event()
-    pair.lists["pi1"].record = lambda _service: is_over.wait() and b""
+def test_each_of_sixty_services_that_start_at_once_gets_its_list(tmp_path):
     services = [f"app{number}" for number in range(60)]
-    pair.holder.follow_services(dict.fromkeys(services, "data"))
+    pair, all_started = Pair(tmp_path), threading.Barrier(len(services), timeout=PATIENCE_S)
+    pair.running = services
+    pair.lists["pi1"].record = lambda service: (all_started.wait(), service.encode())[1]
+    for starts in (pair.holder, pair.successor):
+        starts.follow_services(dict.fromkeys(services, "data"))
     for service in services:
-        pair.holder.begin_recording(service)
-    count = sum(lock.locked() for lock in pair.holder._recording.values())
-    is_over.set()
-    assert count == 20
+        pair.holder.begin_recording(service, {})
+    until(lambda: not any(lock.locked() for lock in pair.holder._recording.values()), "the starts are over")
+    pair.turns()
+    assert pair.lists["pi2"].read == [service.encode() for service in services]
