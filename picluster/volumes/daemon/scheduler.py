@@ -1,7 +1,8 @@
 """Runs the regular work of all volumes on a few threads.
 
 One thread does whatever is due, step after step. A second one takes over the rest if a step does not return soon, as during
-a transfer or on a disk that hangs. So each step that blocks costs a thread, and delays the others only briefly.
+a transfer or on a disk that hangs. So each step that blocks costs a thread, and delays the others only briefly. Many steps
+that are each a little slow add up, so a step that has waited too long gets a thread as well.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 PATIENCE_S = 0.04
-"""How long other steps wait for one that runs. This halves with each further step that blocks, so that they wait twice as
-long at most."""
+"""How long other steps wait for one that runs."""
+LONGEST_WAIT_S = 0.25
+"""How long a step that is due waits for all others together."""
 MOST_IDLE_THREADS = 3
 Step = Callable[[], float | None]
 """Does some work, and returns the seconds until it is due again, or None if it has finished for good."""
@@ -56,7 +58,6 @@ class Scheduler:
         self._latest: Task | None = None
         """The task that was begun last, while it runs."""
         self._patient_until_s = 0.0
-        self._patience_s = PATIENCE_S
 
     def add(self, step: Step, delay_s: float = 0.0, *, is_urgent: bool = False) -> Task:
         """Urgent steps go before others that are due."""
@@ -94,7 +95,7 @@ class Scheduler:
             while queue and queue[0][1] != queue[0][2].ticket:
                 heapq.heappop(queue)
         due_s = min((queue[0][0] for queue in (self._urgent, self._regular) if queue), default=math.inf)
-        return max(due_s, self._patient_until_s)
+        return min(max(due_s, self._patient_until_s), due_s + LONGEST_WAIT_S)
 
     def _call_watcher(self) -> None:
         """Make sure that an idle thread is awake when the next task may start."""
@@ -161,8 +162,7 @@ class Scheduler:
         task = heapq.heappop(self._urgent if self._urgent and self._urgent[0][0] <= now_s else self._regular)[2]
         task.ticket = None
         task.is_woken = False
-        self._patience_s = self._patience_s / 2 if self._latest else PATIENCE_S
-        self._patient_until_s = now_s + self._patience_s
+        self._patient_until_s = now_s + PATIENCE_S
         self._latest = task
         self._call_watcher()
         return task

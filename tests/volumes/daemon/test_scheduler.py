@@ -22,8 +22,15 @@ def ended():
     until(lambda: set(threading.enumerate()) <= before)
 
 
-def test_the_threads_do_not_grow_with_the_tasks(ended, monkeypatch):
-    monkeypatch.setattr(module, "PATIENCE_S", PATIENCE_S)  # a pause of this machine would look like a step that blocks
+@pytest.fixture
+def _patient(monkeypatch):
+    """A pause of this machine would look like a step that blocks."""
+    monkeypatch.setattr(module, "PATIENCE_S", PATIENCE_S)
+    monkeypatch.setattr(module, "LONGEST_WAIT_S", PATIENCE_S)
+
+
+@pytest.mark.usefixtures("_patient")
+def test_the_threads_do_not_grow_with_the_tasks(ended):
     scheduler, threads, runs = Scheduler(), set(), Counter()
 
     def step(number):
@@ -54,8 +61,27 @@ def test_a_hundred_steps_that_hang_hold_up_no_other_and_their_threads_end(ended)
 
 
 @pytest.mark.usefixtures("ended")
-def test_urgent_steps_go_first(monkeypatch):
-    monkeypatch.setattr(module, "PATIENCE_S", PATIENCE_S)
+@pytest.mark.parametrize("is_urgent", [False, True])
+@pytest.mark.parametrize("steps_s", [(0.01,), (0.03,), (0.05,), (0.001, 0.03, 0.03, 0.03, 0.1)])
+def test_slow_steps_do_not_add_up(steps_s, is_urgent):
+    """One after another, the slow steps would take ten seconds or more. The wait is measured as the most work that one
+    thread has done meanwhile."""
+    scheduler, threads, begun, is_over = Scheduler(), Counter(), [], threading.Event()
+
+    def be_slow(step_s):
+        threads[threading.current_thread()] += step_s
+        is_over.wait(step_s)
+
+    for number in range(1_000):
+        scheduler.add(partial(be_slow, steps_s[number % len(steps_s)]), is_urgent=is_urgent)
+    scheduler.add(lambda: begun.append(max(threads.copy().values())))
+    until(lambda: begun)
+    is_over.set()
+    assert begun[0] < 4
+
+
+@pytest.mark.usefixtures("ended", "_patient")
+def test_urgent_steps_go_first():
     scheduler, order = Scheduler(), []
 
     def add_others():
