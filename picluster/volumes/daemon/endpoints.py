@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 
@@ -29,6 +30,10 @@ class Endpoints:
         self._now_ns = now_ns
         self._addresses: Mapping[str, str] = {}
         self._asked_ns = 0
+        self._asking = threading.Lock()
+        self._outcome_count = 0
+        self._error = ""
+        """Why the agent has not answered the last time."""
         self._last_calls: dict[str, tuple[Endpoint, bool]] = {}
 
     def note_call(self, node: str, endpoint: Endpoint, *, has_answered: bool) -> None:
@@ -68,8 +73,22 @@ class Endpoints:
         cache_ns = ADDRESS_CACHE_NS if is_settled else ADDRESS_CACHE_NS // (5 if is_written else 25)
         if self._now_ns() >= self._asked_ns + cache_ns:
             with suppress(VolumeError) if is_written else nullcontext():
-                self._addresses = self._ask_agent()
+                self._update_addresses()
             self._asked_ns = self._now_ns()
         if not (address := self._inventory.locate(inventory_node, self._addresses.get(node, ""))):
             raise VolumeError(f"{node} is not responding")
         return address, inventory_node.port + PORT_OFFSET
+
+    def _update_addresses(self) -> None:
+        """Ask the agent. In a takeover all volumes do so at once, and share one answer or error. Raises VolumeError."""
+        count_before = self._outcome_count
+        with self._asking:
+            if self._outcome_count == count_before:
+                try:
+                    self._addresses = self._ask_agent()
+                    self._error = ""
+                except VolumeError as error:
+                    self._error = str(error)
+                self._outcome_count += 1
+            if self._error:
+                raise VolumeError(self._error)

@@ -1,5 +1,8 @@
 """The agent is asked rarely where other nodes are, and soon again when one does not answer."""
 
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address, ip_network
 
 import pytest
@@ -8,6 +11,7 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import Configuration, Inventory, Node
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.endpoints import Endpoints
+from tests.patience import until
 
 
 def make_inventory(address):
@@ -67,3 +71,23 @@ def test_one_answer_of_the_agent_serves_many_requests_until_one_fails():
     with pytest.raises(VolumeError, match="pi2 is not responding"):
         endpoints.find("pi2")
     assert endpoints.find_last_known("pi2") == ("192.0.2.9", 7001)
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_volumes_that_look_for_a_node_at_once_share_the_agents_answer_or_its_silence(is_running):
+    asked, looking = [], set()
+
+    def ask_agent():
+        asked.append(True)
+        until(lambda: len(looking) == 30, "all volumes look")
+        time.sleep(0.2)
+        if not is_running:
+            raise VolumeError("no agent runs")
+        return {"pi2": "192.0.2.2"}
+
+    endpoints = Endpoints(make_inventory(None), ask_agent, lambda: looking.add(threading.get_ident()) or 100 * NS_PER_S)
+    with ThreadPoolExecutor(30) as pool:
+        searches = [pool.submit(endpoints.find, "pi2") for _ in range(30)]
+    outcomes = {str(search.exception() or search.result()[0]) for search in searches}
+    assert outcomes == {"192.0.2.2" if is_running else "no agent runs"}
+    assert len(asked) < 10
