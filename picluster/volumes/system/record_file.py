@@ -37,6 +37,8 @@ class RecordFile:
         self._spare = path.with_suffix(".new")
         self._lock = threading.Lock()
         self._records: dict[str, Record] = {}
+        self._waiting: list[tuple[str, Record]] = []
+        """The volume and record of each write that has not returned."""
         with suppress(FileNotFoundError):
             if not path.read_bytes().strip(b"\0"):
                 path.unlink()
@@ -55,13 +57,21 @@ class RecordFile:
 
     def write(self, volume: str, record: Record) -> None:
         """Store a volume's record durably, unless this voter has a newer one. Raises OSError, and then the record does not
-        count as written."""
+        count as written.
+
+        Writes that wait together are stored together, since each takes three syncs, and a takeover has one for each volume.
+        """
+        self._waiting.append((volume, record))
         with self._lock:
-            if record <= self.read(volume):
-                return
-            new_records = {**self._records, volume: record}
-            self._store(new_records)
-            self._records = new_records
+            try:
+                if record > self.read(volume):
+                    new_records = self._records.copy()
+                    for name, waiting_record in self._waiting.copy():
+                        new_records[name] = max(new_records.get(name, waiting_record), waiting_record)
+                    self._store(new_records)
+                    self._records = new_records
+            finally:
+                self._waiting.remove((volume, record))
 
     def _store(self, records: dict[str, Record]) -> None:
         """Write all records into the spare file, sync it, and swap it with the main file."""
