@@ -29,7 +29,8 @@ class MountTable:
         self._opened_in = (0, 0)
         """The process and its namespace."""
         self._file: BinaryIO | None = None
-        self._lines: dict[str, list[str]] = {}
+        self._lines: dict[bytes, bytes] = {}
+        """The lines by their escaped mount point. They are decoded on use, since few are needed before the next change."""
         self._begun_checks = 0
         self._last_complete_check = 0
 
@@ -46,7 +47,8 @@ class MountTable:
                 self._begun_checks += 1
                 self._read_if_changed()
                 self._last_complete_check = self._begun_checks
-            return self._lines.get(point)
+            line = self._lines.get(_escape(point))
+        return None if line is None else os.fsdecode(line).split(" ")
 
     def _read_if_changed(self) -> None:
         """Read the table again after a change, and in a new process or mount namespace. Its file stays open."""
@@ -56,8 +58,7 @@ class MountTable:
                 self._file.close()
             self._file = None  # also if it cannot be read now
             file = self._path.open("rb", buffering=0)
-            lines = (os.fsdecode(line).split(" ") for line in file.readall().splitlines())
-            self._lines = {_unescape(fields[4]): fields for fields in lines}
+            self._lines = {line.split(b" ", 5)[4]: line for line in file.readall().split(b"\n") if line}
             self._file = file
             self._opened_in = process_and_namespace
 
@@ -84,6 +85,12 @@ def _has_changed(table: BinaryIO) -> bool:
     changes = select.poll()
     changes.register(table, select.POLLPRI)
     return bool(changes.poll(0))
+
+
+@lru_cache(maxsize=1_024)
+def _escape(point: str) -> bytes:
+    """Return a mount point as the kernel writes it (fs/proc_namespace.c)."""
+    return re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % match[0][0], os.fsencode(point))
 
 
 def _unescape(field: str) -> str:

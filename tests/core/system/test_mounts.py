@@ -54,3 +54,20 @@ def test_waiting_threads_share_the_next_complete_check(tmp_path, monkeypatch, fa
     vars(table)["_file"].close()
     assert [answer.result()[4] for answer in answers if not answer.exception()] == ["/data"] * (THREADS - failures)
     assert len(checked_files) == 2 + failures
+
+
+@pytest.mark.parametrize(
+    ("point", "written"),
+    [
+        ("/my data", rb"/my\040data"),
+        ("/a\tb\nc\rd", b"/a\\011b\\012c\rd"),
+        (r"/a\040", rb"/a\134040"),
+        ("/caf\udce9", b"/caf\xe9"),
+    ],
+)
+def test_the_uppermost_mount_is_found_whatever_its_name(tmp_path, point, written):
+    lines = (b"%d 1 0:%d / %s rw - tmpfs none rw\n" % (number, number, written) for number in (7, 8))
+    (tmp_path / "mountinfo").write_bytes(b"".join(lines))
+    table = MountTable(str(tmp_path / "mountinfo"))
+    assert (table.find_fields(point)[2], table.find_fields("/")) == ("0:8", None)
+    vars(table)["_file"].close()
