@@ -59,7 +59,11 @@ def read_processor_s(pid: int) -> float:
 
 
 def read_whole_processor_s(pi: Machine) -> float:
-    return int((pi.group / "cpu.stat").read_text().split()[1]) / 1e6
+    return read_group_processor_s(pi.group)
+
+
+def read_group_processor_s(group: Path) -> float:
+    return int((group / "cpu.stat").read_text().split()[1]) / 1e6
 
 
 def count_snapshots(volumes: Path) -> int:

@@ -1,4 +1,4 @@
-"""Sets up the same apps on the cluster, by `services add` and `up`, and under Docker."""
+"""Sets up the same apps on the cluster, by `services add` and `up`, and under Docker if the lab has a Pi for that."""
 
 from __future__ import annotations
 
@@ -36,10 +36,11 @@ def install_apps(stage: FreshStage, row: Row, registry: Images) -> float:
     put_cards_in(stage, *CLUSTER)
     for name in row.apps:
         _write_files(stage, name)
-    with serving(registry, stage.world.machine(DOCKER)):
-        for name, address in _assign_addresses(row, FIRST_DOCKER_ADDRESS).items():
-            _copy_to_docker(stage, name, address)
-        run_compose(stage.world, "up --detach")
+    if DOCKER in stage.world.stack.names:
+        with serving(registry, stage.world.machine(DOCKER)):
+            for name, address in _assign_addresses(row, FIRST_DOCKER_ADDRESS).items():
+                _copy_to_docker(stage, name, address)
+            run_compose(stage.world, "up --detach")
     with serving(registry, stage.world.controller):
         for name, address in _assign_addresses(row, FIRST_ADDRESS).items():
             settings = {"name": name, "address": address, "nodes": f"{HOLDER},{SUCCESSOR}", "keep": row.keep}

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from benchmarks.apps import counters
 from benchmarks.apps.rows import Row, Wear, describe_answers, describe_shares, describe_wear, judge_wear
+from benchmarks.apps.takeover_cost import CONTAINERS_PER_APP, describe_costs, measure_cost, measure_plain_podman
 from benchmarks.apps.window import PERIOD_S, STRAY_FLUSHES, measure_window
 from benchmarks.apps.world import DOCKER, HOLDER, SUCCESSOR, run_compose
 from benchmarks.apps.write_back import flush_card, rest
@@ -120,6 +121,27 @@ def measure_takeover(stage: FreshStage, row: Row) -> None:
     run_compose(stage.world, "start")
     compose_s = time.monotonic() - began_s
     run_compose(stage.world, "stop")
+    report(describe_answers(measure_failover(stage, row), compose_s, LEASE_S))
+
+
+def measure_failover_alone(stage: FreshStage, row: Row) -> None:
+    """Wait for a round after the first `up`, so that the successor has spools and start lists, as it usually does."""
     settle(stage)
-    times_s = ManyApps(stage, len(row.apps)).after_a_power_cut()
-    report(describe_answers(list(times_s.values()), compose_s, LEASE_S))
+    time.sleep(ROUND_S + 15)
+    measure_failover(stage, row)
+
+
+def measure_failover(stage: FreshStage, row: Row) -> list[float]:
+    """Cut the holder's power, report the cost beside that of plain Podman, and return the downtime of each app."""
+    containers = CONTAINERS_PER_APP * len(row.apps)
+    podman = measure_plain_podman(stage, containers)
+    settle(stage)
+    times_s: list[float] = []
+
+    def fail_over() -> float:
+        times_s.extend(ManyApps(stage, len(row.apps)).after_a_power_cut().values())
+        return max(times_s)
+
+    failover = measure_cost(stage.pi(SUCCESSOR), fail_over)
+    report(*describe_costs(failover, podman, containers, LEASE_S), f"load average of this machine: {os.getloadavg()[0]:.1f}")
+    return times_s

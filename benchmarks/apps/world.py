@@ -17,7 +17,8 @@ from tests.ordinary_days.twin import SYSTEM, DockerPi
 
 HOLDER = "pi1"
 SUCCESSOR = "pi2"
-CLUSTER = (HOLDER, SUCCESSOR, "pi3")
+VOTER = "pi3"
+CLUSTER = (HOLDER, SUCCESSOR, VOTER)
 DOCKER = "pi4"
 PATIENCE_S = 1_800.0
 

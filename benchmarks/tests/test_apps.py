@@ -1,10 +1,17 @@
-"""The verdict of `make bench-apps`, and how it counts snapshots."""
+"""The verdict of `make bench-apps`, and how it counts snapshots and started programs."""
+
+import os
+import subprocess
+from collections import Counter
 
 import pytest
 
 from benchmarks.apps.counters import count_snapshots
 from benchmarks.apps.rows import MET, MISSED, NOT_MEASURED, ROWS, Wear, describe_wear, judge_wear
+from benchmarks.apps.started_programs import count_started_programs
+from benchmarks.apps.takeover_cost import Cost, describe_costs
 from benchmarks.apps.window import STRAY_FLUSHES, measure_window
+from picluster.lab.booted.control_groups import ControlGroup, find_control_group_obstacle
 
 
 @pytest.mark.parametrize(
@@ -36,3 +43,26 @@ def test_deleted_snapshots_count_and_unfinished_ones_do_not(tmp_path):
     for name in ("wiki/2-9.done", "wiki/2-10.done", "notes/1-3.done", "wiki.btrfs"):
         (tmp_path / name).touch()
     assert count_snapshots(tmp_path) == 13
+
+
+@pytest.mark.needs("root")
+@pytest.mark.skipif(bool(find_control_group_obstacle()), reason="needs control groups")
+def test_programs_count_only_within_the_group_and_forks_do_not():
+    group = ControlGroup(f"programs-{os.getpid()}")
+    (below := group.path / "below").mkdir()
+    script = 'echo $$ >"$0/cgroup.procs"; for _ in $(seq 200); do (:); /bin/true; done; printf renamed >/proc/$$/comm'
+    try:
+        with count_started_programs(group.path) as programs:
+            subprocess.run(["/bin/true"], check=True)
+            subprocess.run(["sh", "-c", script, below], check=True)
+    finally:
+        group.remove()
+    assert programs == {"seq": 1, "true": 200}
+
+
+def test_a_failover_is_compared_with_podman_in_all_and_by_container():
+    failover = Cost(18.0, 12.0, Counter(mount=600, podman=100), {"systemd": 1.5})
+    text = "\n".join(describe_costs(failover, Cost(10.0, 4.0, Counter(podman=200), {}), containers=20, lease_s=3.0))
+    assert "12.00 (0.60 each), plain Podman 4.00 (0.20 each): 3.0 times" in text
+    assert "700 (35 each), plain Podman 200 (10 each): 3.5 times" in text
+    assert "are 13.0 s: the lease and 1.50 times Podman's" in text
