@@ -9,10 +9,13 @@ from picluster.controller.plan.packet_rules import derive_packet_rules
 from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeContext
+from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.software.unit_files import read_unit_files
 from picluster.services.containers.container_mounts import PINS
-from picluster.services.firewall.install import RULES
+from picluster.services.firewall.install import PROGRAM
+from picluster.services.firewall.rule_file import RULES
 from picluster.services.logs.places import LOGS
+from tests.support.standalone import install_program
 
 NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv)")
 BEGINNING = re.compile(r"^set -e?u\n", re.MULTILINE)
@@ -25,7 +28,8 @@ class StepScript:
         self.path = root / SCRIPT_NAME
         for folder in ("run/picluster-volumes", "opt/picluster/bin"):
             (root / folder).mkdir(parents=True, exist_ok=True)
-        for name in (SCRIPT_NAME, "picluster-links", "picluster-firewall"):
+        install_program(root, "picluster-firewall", build_standalone_program(PROGRAM))
+        for name in (SCRIPT_NAME, "picluster-links"):
             text = NODE_PATH.sub(lambda path: f"{root}{path[0]}", read_unit_files()[name])
             text = BEGINNING.sub(lambda line: f"{line[0]}PATH={root}/opt/picluster/bin:$PATH\n", text, count=1)
             self.write(name, text.replace("/proc/1/ns/net", "/proc/self/ns/net")).chmod(0o755)

@@ -16,7 +16,8 @@ from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, Restore, Run
-from picluster.services.firewall.install import REMOVE_RULES, RULES
+from picluster.services.firewall.install import REMOVE_RULES
+from picluster.services.firewall.rule_file import RULES
 from picluster.services.install.service_resources import LIST, boot_drop_in_path, get_installed_entries
 
 SLURM_CONTROLLER = "slurmctld.service"

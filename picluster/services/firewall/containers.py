@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from picluster.core.model.services import Service
-from picluster.services.firewall.rule_file import BRIDGE, Table, pass_forward_filters
+from picluster.services.firewall.rule_file import BRIDGE, DECOY_ADDRESS, Table, pass_forward_filters
 
 CONTAINERS = Table("inet picluster_containers")
 PRIVATE = Table("ip picluster_private")
 DECOY = Table("ip picluster_decoy")
 DECOY_PORT = 7652
 """Other nodes probe this port to learn whether clients would reach a container here (`picluster.services.witness`)."""
-DECOY_ADDRESS = "10.88.127.254"
 
 
 def list_container_rules(services: Sequence[Service]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Installs a node's packet rules, the script that loads them, and the units that start it."""
+"""Installs a node's packet rules, the program that loads them, and the units that start it."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 from picluster.provision.resources import AbsentFile, Resource, TextFile
 from picluster.provision.restarts import Effect, RetiredUnit, Service
+from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.steps import Run
+from picluster.services.firewall.rule_file import RULES
 from picluster.services.links.install import LinkFile
 
 PACKAGE = "nftables"
 NAME = "picluster-firewall"
 SCRIPT = f"/usr/local/libexec/{NAME}"
-RULES = "/var/lib/picluster/packet-rules"
+PROGRAM = "picluster.services.firewall.system.program"
 UNIT = f"{NAME}.service"
 TRIGGER = f"{NAME}.path"
 SUBJECT = "packet rules"
@@ -74,7 +76,7 @@ class Firewall:
         """These come before the script of the units' steps, which needs them."""
         if not self._rules:
             return ()
-        script = LinkFile(PART, SCRIPT, self._units[NAME].encode(), 0o755)
+        script = LinkFile(PART, SCRIPT, build_standalone_program(PROGRAM).encode(), 0o755)
         return _Needed(script, self._parts), _Needed(LinkFile(PART, RULES, self._rules.encode()), self._parts)
 
     def list_activation(self) -> Iterator[Resource]:

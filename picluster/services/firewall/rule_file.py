@@ -1,4 +1,4 @@
-"""The file with a node's packet rules, which the script `picluster/services/systemd/picluster-firewall` loads.
+"""The file with a node's packet rules, which `picluster.services.firewall.system.loader` loads.
 
 Each line has a condition, its subject or a hyphen, and a command of nft:
 
@@ -9,23 +9,23 @@ Each line has a condition, its subject or a hyphen, and a command of nft:
     bridges - COMMAND        for each bridge of the owner's whose name begins like Docker's; @BRIDGE@ stands for the name
     connected - COMMAND      unless Podman has failed to restore its rules for a container
 
-Tables and chains are added by `add table` and `add chain`, since the script removes all others. In place of a command, a
+Tables and chains are added by `add table` and `add chain`, since the loader removes all others. In place of a command, a
 comment can ask for what nft cannot do; see the functions below.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
-from picluster.core.frozen import frozen_dataclass
-
+RULES = "/var/lib/picluster/packet-rules"
+DECOY_ADDRESS = "10.88.127.254"
 ALWAYS = "always -"
 SOURCE = "@SOURCE@"
 BRIDGE = "@BRIDGE@"
 
 
-@frozen_dataclass
-class Table:
+class Table(NamedTuple):
     name: str
     """Its family and name. The name begins with `picluster_`."""
 

@@ -16,6 +16,7 @@ from picluster.inventory.files import read_inventory
 from picluster.provision.node_context import SourceFile
 from picluster.services.containers.install import build_unit
 from tests.patience import until
+from tests.support.python import NODE_PYTHON
 from tests.support.rulesets import LIST_RULES, read_rules
 from tests.support.step_script import StepScript
 
@@ -163,6 +164,29 @@ def test_an_ordinary_start_changes_no_rule(tmp_path, node):
     node.run_steps(inventory, "ExecStartPre")
     node.run_steps(inventory, "ExecStopPost")
     assert node.scripts.take_calls() == []
+
+
+def test_a_load_imports_little_and_leaves_a_readable_state(tmp_path, node):
+    command = shlex.join(node.scripts.write_rules(write_inventory(tmp_path), "pi1"))
+    node.run(f"umask 077; {command}")
+    state = node.scripts.root / "run/picluster-firewall"
+    assert [path.stat().st_mode & 0o777 for path in (state, state / "loaded")] == [0o755, 0o644]
+    imported = set(node.run(f"{shlex.quote(NODE_PYTHON)} -IS -Ximporttime {command} 2>&1").split())
+    assert "fcntl" in imported
+    assert not imported & {"subprocess", "dataclasses", "pathlib", "threading"}
+
+
+def test_rules_that_nft_refuses_leave_the_earlier_ones(tmp_path, node):
+    node.apply(write_inventory(tmp_path))
+    before = node.observe()
+    note = node.scripts.write("run/picluster-firewall/ports.wiki", "always - add rule ip picluster_private only nonsense\n")
+    load = f"{node.scripts.root}/picluster-firewall load 2>&1"
+    for _ in range(2):
+        assert "only nonsense" in node.run(f"! {load}")
+        assert node.observe() == before
+    note.write_text('always - add rule ip picluster_private only socket cgroupv2 level 1 "missing" drop\n')
+    assert "cgroupv2" in node.run(load)
+    assert node.observe() == before
 
 
 @pytest.mark.slow
