@@ -12,6 +12,7 @@ from picluster.provision.node_context import COMMAND_LINE, NETPLAN_PACKAGE, Node
 from picluster.provision.resources import Dependency, KernelParameters, Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import Sysctl
+from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.steps import ChangeUnit, Run
 
 PART = "network"
@@ -32,6 +33,7 @@ UDEV_RULE = "/etc/udev/rules.d/90-picluster-wifi.rules"
 UDEV_TEXT = 'ACTION=="add", SUBSYSTEM=="net", KERNEL=="wl*", RUN+="/usr/sbin/iw dev %k set power_save off"\n'
 COUNTRY_WORD = "cfg80211.ieee80211_regdom="
 COUNTRY_FILE = "/etc/modprobe.d/picluster-wifi.conf"
+NETPLAN_PROGRAM = "picluster.provision.netplan.system.program"
 NETPLAN_SCRIPT = "/usr/local/libexec/picluster-netplan"
 NETPLAN_DROP_IN = "/etc/systemd/system/NetworkManager.service.d/picluster-netplan.conf"
 NETPLAN_TEXT = f"""[Service]
@@ -53,7 +55,7 @@ def resources(context: NodeContext) -> Iterator[Resource]:
         yield from _declare_wifi_country(context)
         yield from _declare_power_saving_off(context)
     if context.has_network_manager and NETPLAN_PACKAGE in context.facts.packages:
-        yield TextFile(PART, NETPLAN_SCRIPT, context.material.units["picluster-netplan"].encode(), 0o755)
+        yield TextFile(PART, NETPLAN_SCRIPT, build_standalone_program(NETPLAN_PROGRAM).encode(), 0o755)
         yield build_managed_file(PART, NETPLAN_DROP_IN, NETPLAN_TEXT)
 
 

@@ -1,22 +1,23 @@
-"""The script around NetworkManager's start, with a power cut at each state in which that start can leave netplan's files."""
+"""The program around NetworkManager's start, with a power cut at each state in which it can leave netplan's files."""
 
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
 
-import picluster
+from picluster.provision.network_settings import NETPLAN_PROGRAM
+from picluster.provision.software.standalone import build_standalone_program
+from tests.support.standalone import install_program
 
 pytestmark = pytest.mark.slow
 
-SCRIPT = Path(picluster.__file__).parent / "provision/systemd/picluster-netplan"
 SETTINGS = {"90-NM-cable.yaml": "cable\n", "90-NM-wi fi.yaml": "password\n"}
 
 
 class Pi:
     def __init__(self, root):
         self.root = root
+        self.program = install_program(root, "picluster-netplan", build_standalone_program(NETPLAN_PROGRAM))
         self.folder = root / "netplan"
         self.folder.mkdir()
         self.write(SETTINGS)
@@ -27,7 +28,7 @@ class Pi:
     def run(self, *steps):
         environment = {**os.environ, "PATH": f"{self.root}/bin:{os.environ['PATH']}"}
         for step in steps:
-            subprocess.run(["sh", SCRIPT, step, self.folder, self.root / "copies"], check=True, env=environment)
+            subprocess.run([self.program, step, self.folder, self.root / "copies"], check=True, env=environment)
 
     def write(self, files):
         for name, text in files.items():
@@ -107,3 +108,25 @@ def test_a_file_that_the_owner_has_shortened_stays_so(tmp_path):
     pi.write({"90-NM-wi fi.yaml": "pass"})
     pi.run("before", "after", "before")
     assert pi.read()["90-NM-wi fi.yaml"] == "pass"
+
+
+def test_a_restored_file_keeps_its_permissions_and_time(tmp_path):
+    pi = Pi(tmp_path)
+    file = pi.folder / "90-NM-cable.yaml"
+    file.chmod(0o640)
+    os.utime(file, (1000, 1000))
+    pi.run("before")
+    file.unlink()
+    pi.run("before")
+    assert (file.stat().st_mode & 0o777, file.stat().st_mtime) == (0o640, 1000)
+
+
+def test_an_unreadable_file_does_not_keep_others_from_being_restored(tmp_path):
+    pi = Pi(tmp_path)
+    pi.run("before")
+    pi.write(dict.fromkeys(SETTINGS))
+    (pi.folder / "90-NM-cable.yaml").mkdir()
+    with pytest.raises(subprocess.CalledProcessError):
+        pi.run("before")
+    assert (pi.folder / "90-NM-wi fi.yaml").read_text() == "password\n"
+    assert (tmp_path / "copies/90-NM-cable.yaml").read_text() == "cable\n"
