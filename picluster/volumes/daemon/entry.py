@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.configuration import NodeSettings, read_node_settings
-from picluster.agent.requests import DataDamaged, LowSpace, StorageFailed
-from picluster.agent.system.control import ask, fetch_local_status
+from picluster.agent.requests import DataDamaged, GetStatus, LowSpace, StorageFailed
+from picluster.agent.system.control import ask
 from picluster.agent.system.executor_socket import REPLICATOR_SOCKET, ExecutorEnd
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.containers import Volume, copies_note_name, derive_mirror_number
@@ -419,12 +419,15 @@ def build_agent_reports(place: NodeSettings) -> AgentReports:
 
 
 def ask_addresses(place: NodeSettings) -> dict[str, str]:
-    """Return the addresses of the nodes that the agent hears. Raises VolumeError."""
+    """Return the addresses of the nodes that the agent hears. Raises VolumeError.
+
+    The rest of the status is not parsed: it grows with the services, and a dead node is looked for several times a second.
+    """
     try:
-        cluster = fetch_local_status(place.run_dir).cluster
-    except ControlError as error:
+        nodes = ask(place.run_dir, GetStatus())["status"]["cluster"]["nodes"]
+        return {node["name"]: node["endpoint"].rpartition(":")[0].strip("[]") for node in nodes if node.get("endpoint")}
+    except (ControlError, LookupError, TypeError) as error:
         raise VolumeError(f"the agent does not report where the other nodes are: {error}") from error
-    return {view.name: view.endpoint.rpartition(":")[0].strip("[]") for view in cluster.nodes if view.endpoint}
 
 
 def find_mirror_ends(

@@ -4,12 +4,16 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address, ip_network
+from types import SimpleNamespace
 
 import pytest
 
 from picluster.core.measures import NS_PER_S
-from picluster.core.model.inventory import Configuration, Inventory, Node
+from picluster.core.model.inventory import Configuration, Inventory, Node, Role
+from picluster.core.model.serialization import to_plain
+from picluster.core.model.snapshot import NodeState, NodeView
 from picluster.errors import VolumeError
+from picluster.volumes.daemon import entry
 from picluster.volumes.daemon.endpoints import Endpoints
 from tests.patience import until
 
@@ -91,3 +95,14 @@ def test_volumes_that_look_for_a_node_at_once_share_the_agents_answer_or_its_sil
     outcomes = {str(search.exception() or search.result()[0]) for search in searches}
     assert outcomes == {"192.0.2.2" if is_running else "no agent runs"}
     assert len(asked) < 10
+
+
+def test_the_addresses_are_read_from_a_status_whatever_its_services_hold(monkeypatch):
+    endpoints = {"pi1": "", "pi2": "192.0.2.2:7654", "pi3": "[fe80::3%eth0]:7654"}
+    nodes = [to_plain(NodeView(name, next(iter(Role)), True, NodeState.READY, at)) for name, at in endpoints.items()]
+    answers = [{"status": {"cluster": {"nodes": nodes, "services": "not parsed"}}}, {"status": None}]
+    monkeypatch.setattr(entry, "ask", lambda *_: answers.pop(0))
+    place = SimpleNamespace(run_dir=None)
+    assert entry.ask_addresses(place) == {"pi2": "192.0.2.2", "pi3": "fe80::3%eth0"}
+    with pytest.raises(VolumeError):
+        entry.ask_addresses(place)
