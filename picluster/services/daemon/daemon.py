@@ -28,7 +28,7 @@ from picluster.services.daemon.service_monitor import ASK_NS, STATUS_NS, Service
 from picluster.services.daemon.status_reporter import StatusReporter
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.effects import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Thaw
-from picluster.services.rules.lifecycle import IDLE_NS, ServiceLifecycle
+from picluster.services.rules.lifecycle import BUSY_POLL_NS, IDLE_NS, ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.unit_view import GONE, UNKNOWN, UnitView
 
@@ -66,6 +66,9 @@ class Executor:
         self._last_guard: Guard | None = None
         self._quiet_until_ns = 0
         """No pass is needed before then, unless something happens. It is 0 while services start or stop."""
+        self._starting_units: list[str] = []
+        self._polls_until_ns = 0
+        """Until then it is enough to ask systemd about `_starting_units`. An answer with news causes a pass."""
         self._notes_stamp = 0
         self._watched: Mapping[str, UnitView] = {}
         """The last views of the services that need a lease."""
@@ -99,7 +102,8 @@ class Executor:
         """Run one pass of the main loop: handle requests, observe the services, act by the rules, and report to the agent.
 
         A pass that is not due yet ends after the requests, if these only repeat earlier ones and systemd has no news. While
-        all is quiet, a pass is due only for the next report. Afterwards `pause_s` says how long the next turn can wait.
+        all is quiet, a pass is due only for the next report. While services start, only their units are polled between two
+        passes. Afterwards `pause_s` says how long the next turn can wait.
         """
         world = self._world
         has_news = world.systemd.read()
@@ -110,7 +114,11 @@ class Executor:
         if has_news:
             self._due_ns = min(self._due_ns, self._rested_ns)
             self._quiet_until_ns = 0
-        elif self._due_ns <= (now_ns := world.now_ns()) and self._is_still_quiet(now_ns):
+            self._polls_until_ns = 0
+        elif self._due_ns <= (now_ns := world.now_ns()) < self._polls_until_ns:
+            world.systemd.request_states(self._starting_units)
+            self._due_ns = min(now_ns + BUSY_POLL_NS, self._polls_until_ns)
+        elif self._due_ns <= now_ns and self._is_still_quiet(now_ns):
             self._due_ns = min(now_ns + IDLE_NS, self._quiet_until_ns)
         if (remaining_ns := self._due_ns - world.now_ns()) > 0:
             # systemd also sends signals about units that a query made it load. To query again after each signal would be an
@@ -144,8 +152,13 @@ class Executor:
         self._quiet_until_ns = self._reporter.due_ns if is_quiet else 0
         self._watched = watched
         rest_ns = min(REST_FACTOR * (now_ns - began_ns), LONGEST_REST_NS)
-        if self._lifecycle.has_deadline_before(now_ns + 2 * LONGEST_REST_NS, watched):
+        if is_urgent := self._lifecycle.has_deadline_before(now_ns + 2 * LONGEST_REST_NS, watched):
             rest_ns = 0
+        self._starting_units = [
+            task.unit for task in guarded if self._monitor.has_started(task.name) and not views[task.name].is_settled
+        ]
+        is_ending = is_urgent or self._draining or self._lifecycle.is_leaving or any(self._lifecycle.pauses)
+        self._polls_until_ns = now_ns + LONGEST_REST_NS if self._starting_units and not is_ending else 0
         pause_ns = max(pause_ns, rest_ns)
         self._rested_ns = now_ns + rest_ns
         self._due_ns = now_ns + pause_ns

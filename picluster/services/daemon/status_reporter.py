@@ -42,8 +42,12 @@ class StatusReporter:
         self._digests: dict[str, str] = {}
         self._full_volume_warnings: dict[str, list[Reason]] = {}
         """The warnings of each service that a volume was full when it was last open."""
-        self._last_reports: tuple[ServiceReport, ...] = ()
+        self._sent: dict[str, ServiceReport] = {}
+        """The reports of the last `Status`, by service."""
+        self._sources: dict[str, tuple[Task, UnitView, ServiceState, Reason | None]] = {}
+        """The task, view, state and reason for a wait in the queue with which each was last compared."""
         self._last_report_ns = 0
+        """When all reports were last built anew."""
 
     @property
     def due_ns(self) -> int:
@@ -65,10 +69,10 @@ class StatusReporter:
         self._kills.pop(service, None)
 
     def report_if_due(self, now_ns: int, tasks: list[Task], views: dict[str, UnitView]) -> None:
-        """Send the agent the state of all services, if one has changed or the last report is two seconds old.
+        """Send the agent the state of all services, if one has changed, and every two seconds.
 
-        The report is put off while it needs an answer that systemd has not given yet. `views` has the observed state and
-        processes of each service's unit, by service name. What is sent is remembered with its time, for the next comparison.
+        In between, only the reports of the apps that have changed are renewed. The report is put off while it needs an
+        answer that systemd has not given yet. `views` has the observed state and processes of each service's unit, by name.
         """
         unexplained = [
             task for task in tasks if views[task.name].state == "failed" and not self._monitor.fetch_failure_reason(task)
@@ -77,41 +81,38 @@ class StatusReporter:
             return  # systemd's answer causes the next turn
         if not self._last_report_ns and any(view.has_processes and view.state == UNKNOWN for view in views.values()):
             return  # an earlier executor has started it, and it would seem to start again
-        is_fresh = now_ns < self._last_report_ns + STATUS_NS
-        queue_reasons = self._lifecycle.get_queue_reasons()
-        reusable_reports = {
-            report.service: report
-            for report in self._last_reports
-            if is_fresh and report.service in self._monitor.steady_views
-        }
-
-        def complete_report(report: ServiceReport) -> ServiceReport:
-            """Return the report with its reasons added. Those of a steady service are taken from its last report."""
-            if (
-                last_report := reusable_reports.get(report.service)
-            ) and last_report.state is report.state is ServiceState.RUNNING:
-                return last_report if last_report.for_s == report.for_s else replace(last_report, for_s=report.for_s)
-            if report.find_reason(Code.PAUSED):
-                return report
-            is_waiting = report.service in queue_reasons and not self._monitor.obstacles[report.service].cause
-            if not is_waiting:
-                return self._add_reasons(report)
-            queue_reason = queue_reasons[report.service]
-            is_same = last_report and (last_report.state, last_report.for_s, last_report.reasons) == (
-                report.state,
-                report.for_s,
-                (queue_reason,),
-            )
-            return last_report if last_report and is_same else report.with_state(report.state, queue_reason)
-
-        reports = tuple(map(complete_report, self._lifecycle.build_reports(now_ns, tasks, views)))
-        has_changed = [(report.service, report.state, report.note) for report in reports] != [
-            (report.service, report.state, report.note) for report in self._last_reports
-        ]
-        if has_changed or now_ns >= self._last_report_ns + STATUS_NS:
-            self._last_reports = reports
+        if is_due := now_ns >= self.due_ns:
             self._last_report_ns = now_ns
-            self._world.agent.say(Status(tuple(map(self._add_version, reports))))
+            self._sources.clear()
+        queue_reasons = self._lifecycle.get_queue_reasons()
+        states = self._lifecycle.judge_states(now_ns, tasks, views)
+        renewed = {}
+        for task in tasks:
+            name = task.name
+            last = self._sources.get(name)
+            # The monitor returns the same object for as long as it has not looked at the service again.
+            source = self._sources[name] = task, views[name], states[name], queue_reasons.get(name)
+            if last is None or last[1] is not source[1] or last != source or name in self._lifecycle.pauses:
+                renewed[name] = self._build_report(now_ns, name)
+        changed_apps = {self._tasks[name].app or name for name, report in renewed.items() if is_due or self._is_news(report)}
+        for task in tasks if changed_apps else ():
+            if (task.app or task.name) in changed_apps:  # an update changes the versions of all parts
+                self._sent[task.name] = self._add_version(renewed.get(task.name) or self._build_report(now_ns, task.name))
+        if is_due or changed_apps:
+            self._world.agent.say(Status(tuple(self._sent[task.name] for task in tasks)))
+
+    def _is_news(self, report: ServiceReport) -> bool:
+        sent = self._sent.get(report.service)
+        return sent is None or (sent.state, sent.note) != (report.state, report.note)
+
+    def _build_report(self, now_ns: int, service: str) -> ServiceReport:
+        report = self._lifecycle.build_report(now_ns, service)
+        if report.find_reason(Code.PAUSED):
+            return report
+        *_, queue_reason = self._sources[service]
+        if queue_reason and not self._monitor.obstacles[service].cause:
+            return report.with_state(report.state, queue_reason)
+        return self._add_reasons(report)
 
     def _add_version(self, report: ServiceReport) -> ServiceReport:
         """Return the report with the service's installed version. If that has changed while the service is reported as

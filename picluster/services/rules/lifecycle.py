@@ -100,6 +100,11 @@ class ServiceLifecycle:
         """Tell whether this node holds the address, or is still ending the services that ran with it."""
         return address in self._addresses
 
+    @property
+    def is_leaving(self) -> bool:
+        """Whether the services of any address are being stopped."""
+        return any(held_address.leaving for held_address in self._addresses.values())
+
     def list_wanted_services(self, address: str) -> set[str]:
         """Return the names of the services that should run with the address, or none if it is not held here."""
         return {task.name for task in self._addresses[address].tasks if not task.stopped} if self.holds(address) else set()
@@ -364,23 +369,31 @@ class ServiceLifecycle:
             0, min([BUSY_POLL_NS if is_busy else IDLE_NS, *(end_ns - now_ns for end_ns in ends_ns if end_ns > now_ns)])
         )
 
-    def build_reports(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> list[ServiceReport]:
-        """Return a report for each task, with the service's state and how long that state has lasted, and remember new
-        states and failures. A paused service is reported as stopped, with the reason `PAUSED`."""
+    def judge_states(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> dict[str, ServiceState]:
+        """Return the state of each task, and remember new states and failures. A paused service counts as stopped."""
         held_services = self._map_services_to_addresses()
-        reports = []
+        states = {}
         for task in tasks:
             view = views.get(task.name, GONE)
-            held_address = held_services.get(task.name)
             if self.pauses.is_paused(task.name):  # its state lasts across the pause
-                reports.append(ServiceReport(task.name, ServiceState.STOPPED, reasons=(Reason(Code.PAUSED),)))
+                states[task.name] = ServiceState.STOPPED
                 continue
             if task.once:
-                state = self._determine_state(task, view, held_address, now_ns)
+                state = self._determine_state(task, view, held_services.get(task.name), now_ns)
             else:
                 state = ServiceState.FAILED if view.crashing else translate_unit_state(view)
-            reports.append(self._history.record_state(task.name, state, now_ns))
-        return reports
+            self._history.record_state(task.name, state, now_ns)
+            states[task.name] = state
+        return states
+
+    def build_report(self, now_ns: int, service: str) -> ServiceReport:
+        """Return the state that `judge_states` has found, and how long it has lasted, or else the reason `PAUSED`."""
+        if self.pauses.is_paused(service):
+            return ServiceReport(service, ServiceState.STOPPED, reasons=(Reason(Code.PAUSED),))
+        return self._history.build_report(service, now_ns)
+
+    def build_reports(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> list[ServiceReport]:
+        return [self.build_report(now_ns, name) for name in self.judge_states(now_ns, tasks, views)]
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 

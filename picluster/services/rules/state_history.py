@@ -40,12 +40,13 @@ class StateHistory:
     def restart_timer(self, service: str) -> None:
         self._state_since.pop(service, None)
 
-    def record_state(self, service: str, state: ServiceState, now_ns: int) -> ServiceReport:
-        """The report says how long the state has lasted."""
-        last_state, since_ns = self._state_since.get(service, (None, now_ns))
-        if state is not last_state:
-            since_ns = now_ns
+    def record_state(self, service: str, state: ServiceState, now_ns: int) -> None:
+        if service not in self._state_since or self._state_since[service][0] is not state:
             self._state_since[service] = (state, now_ns)
+
+    def build_report(self, service: str, now_ns: int) -> ServiceReport:
+        """The report has the state that was last recorded, and says how long that has lasted."""
+        state, since_ns = self._state_since[service]
         return ServiceReport(service, state, (now_ns - since_ns) // NS_PER_S)
 
     def judge_state(self, task: Task, view: UnitView, held_address: HeldAddress | None, now_ns: int) -> ServiceState:
