@@ -5,7 +5,9 @@ Every node and every observer receives the heartbeats of all nodes, so each can 
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from types import MappingProxyType
 
 from picluster.agent.hosting.maintenance import Maintenance
@@ -23,7 +25,7 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Cause, DataReport, DataReports, Heartbeat, Held, Services
-from picluster.core.model.services import RunMode, Service, ServiceOrder, ServiceReport, ServiceState
+from picluster.core.model.services import Rehearsal, RunMode, Service, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import (
     ClusterSnapshot,
     EventView,
@@ -181,6 +183,53 @@ class _SnapshotBuilder:
             and self._judge_node_state(node, self.peer_reports.get(node.name, PeerReport(None))) is not NodeState.STARTING
         ]
 
+    @cached_property
+    def _reports_by_service(self) -> Mapping[str, dict[str, ServiceReport]]:
+        """Each node's report on each service."""
+        reports = defaultdict[str, dict[str, ServiceReport]](dict)
+        for name, peer_report in self.peer_reports.items():
+            for report in peer_report.services.reports:
+                reports[report.service][name] = report
+        return reports
+
+    @cached_property
+    def _data_by_service(self) -> Mapping[str, dict[str, DataReport]]:
+        """Each node's report on each service's data, with the ages of backups as they are now."""
+        reports = defaultdict[str, dict[str, DataReport]](dict)
+        for name, peer_report in self.peer_reports.items():
+            for report in peer_report.data.reports:
+                reports[report.service][name] = _age_backups(report, peer_report.data_age_ns // NS_PER_S)
+        return reports
+
+    @cached_property
+    def _rehearsals(self) -> Mapping[tuple[str, str, str], list[Rehearsal]]:
+        """The rehearsals with their present ages, by node, app and version."""
+        rehearsals = defaultdict[tuple[str, str, str], list[Rehearsal]](list)
+        for name, peer_report in self.peer_reports.items():
+            for last in peer_report.data.rehearsals:
+                # Nodes with 0.5.0 send the app's lines, which may have secrets.
+                aged = replace(last.with_added_age(peer_report.data_age_ns // NS_PER_S), node=name, lines=())
+                rehearsals[name, last.subject, last.version].append(aged)
+        return rehearsals
+
+    @cached_property
+    def _run_once_services(self) -> Mapping[str | None, list[Service]]:
+        """The single-instance services, by address."""
+        services = defaultdict[str | None, list[Service]](list)
+        for service in self.inventory.services:
+            if service.run is RunMode.ONCE:
+                services[service.address].append(service)
+        return services
+
+    @cached_property
+    def _orders(self) -> ServiceOrders:
+        return ServiceOrders(order for peer_report in self.peer_reports.values() for order in peer_report.services.orders)
+
+    @cached_property
+    def _marks(self) -> Mapping[str, AppMark]:
+        storages = filter(None, (peer_report.services.order_storage for peer_report in self.peer_reports.values()))
+        return find_latest_marks(mark for storage in storages for mark in storage.marks)
+
     def list_wifi_notices(self) -> list[str]:
         heartbeats = {name: self.peer_reports[name].heartbeat for name in self.names if name in self.peers}
         notes = {name: split_wifi_note(heartbeat.note)[1] for name, heartbeat in heartbeats.items() if heartbeat}
@@ -259,13 +308,13 @@ class _SnapshotBuilder:
 
         Only single-instance services count, without those that are stopped or absent. If none counts, the result is 0.
         """
-        services = self.inventory.services_of(floating.name, RunMode.ONCE)
-        run_once_names = {service.name for service in services if not self._find_absence(service)}
-        summary = self.peer_reports[holder].services
-        times_ms = {report.service: report.start_ms for report in summary.reports}
-        start_times_ms = [
-            times_ms.get(name) for name in run_once_names if not ServiceOrders(summary.orders).is_stopped(name)
-        ]
+        orders = ServiceOrders(self.peer_reports[holder].services.orders)
+        reports = (
+            self._reports_by_service[service.name].get(holder)
+            for service in self._run_once_services[floating.name]
+            if not (self._find_absence(service) or orders.is_stopped(service.name))
+        )
+        start_times_ms = [report.start_ms if report else None for report in reports]
         return None if None in start_times_ms else max(filter(None, start_times_ms), default=0.0)
 
     def _rank_successors(self, floating: FloatingAddress, holder: str) -> tuple[str, ...]:
@@ -275,12 +324,7 @@ class _SnapshotBuilder:
 
     def build_service_view(self, service: Service) -> ServiceView:
         """Return the view of a service: its state on each live node, its orders, data, URL and rehearsals."""
-        reports_by_node = {
-            name: report
-            for name, peer_report in self.peer_reports.items()
-            for report in peer_report.services.reports
-            if report.service == service.name
-        }
+        reports_by_node = self._reports_by_service[service.name]
         comparable_reports = {name: report for name, report in reports_by_node.items() if self._could_run(name, service)}
         newest = max(comparable_reports.values(), key=lambda report: report.version, default=None)
         reports = [
@@ -289,7 +333,7 @@ class _SnapshotBuilder:
             if self._is_live(self.peer_reports[name])
         ]
         in_order = sorted(reports, key=lambda report: self.names.index(report.node))
-        orders = ServiceOrders(order for peer_report in self.peer_reports.values() for order in peer_report.services.orders)
+        orders = self._orders
         absence = self._find_absence(service)
         stopped = absence is not None or orders.is_stopped(service.name)
         basic_fields = service.name, service.unit, service.run, service.address
@@ -300,25 +344,22 @@ class _SnapshotBuilder:
             service.sites,
             app=service.app,
             is_side_part=service.name in self.side_parts,
+            order_stored_on=self._list_nodes_storing(orders.get_latest_order(service.name)),
+            absence=absence,
         )
-        view = replace(
-            view, order_stored_on=self._list_nodes_storing(orders.get_latest_order(service.name)), absence=absence
-        )
-        data_reports = self._collect_data_reports(service.name)
-        used_mb = (report.memory_mb for node, report in data_reports.items() if node in view.runs_on)
-        data = build_data_view(self.inventory, service, data_reports, view.runs_on, self.absent)
-        link = self._build_url(service, view.runs_on)
-        written_mb = (report.written_mb_a_day or 0 for node, report in data_reports.items() if node in view.runs_on)
+        runs_on = view.runs_on
+        data_reports = self._data_by_service[service.name]
+        used_mb = (report.memory_mb for node, report in data_reports.items() if node in runs_on)
+        data = build_data_view(self.inventory, service, data_reports, runs_on, self.absent)
+        link = self._build_url(service, runs_on)
+        written_mb = (report.written_mb_a_day or 0 for node, report in data_reports.items() if node in runs_on)
         data = data and replace(data, written_mb_a_day=max(written_mb, default=0) or None)
         view = replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
         return self._add_rehearsals(view, service, reports_by_node) if service.is_rehearsed or service.app else view
 
     def _find_absence(self, service: Service) -> AppMark | None:
         """Return the mark which says that the service's app is not in this cluster now; None if the app may run here."""
-        app = service.app_name
-        storages = filter(None, (peer_report.services.order_storage for peer_report in self.peer_reports.values()))
-        marks = find_latest_marks(mark for storage in storages for mark in storage.marks if mark.app == app)
-        return find_absence(app, marks.get(app), is_held=service.is_held)
+        return find_absence(service.app_name, self._marks.get(service.app_name), is_held=service.is_held)
 
     def _list_nodes_storing(self, order: ServiceOrder | None) -> tuple[str, ...]:
         """Return the nodes that have the order on their cards; none for a stop that does not last."""
@@ -339,12 +380,10 @@ class _SnapshotBuilder:
         `reports_by_node` tells which version each node has; a node without a report contributes no result. The app's output
         lines are removed.
         """
-        # Nodes with 0.5.0 send the app's lines, which may have secrets.
         rehearsals = tuple(
-            replace(last.with_added_age(self.peer_reports[node].data_age_ns // NS_PER_S), node=node, lines=())
+            last
             for node, report in reports_by_node.items()
-            for last in self.peer_reports[node].data.rehearsals
-            if (last.subject, last.version) == (service.app_name, report.digest)
+            for last in self._rehearsals[node, service.app_name, report.digest]
         )
         rehearsing_nodes = tuple(
             node_view.node
@@ -352,18 +391,6 @@ class _SnapshotBuilder:
             if self.peer_reports[node_view.node].data.rehearsing == service.app_name
         )
         return replace(view, is_rehearsed=service.is_rehearsed, rehearsals=rehearsals, rehearsing_on=rehearsing_nodes)
-
-    def _collect_data_reports(self, service: str) -> dict[str, DataReport]:
-        """Return each node's report on the service's data, with the ages of backups as they are now."""
-        reports = {}
-        for name, peer_report in self.peer_reports.items():
-            for report in peer_report.data.reports:
-                if report.service == service:
-                    ages_s = (report.backup_age_s, report.failure_age_s)
-                    elapsed_s = peer_report.data_age_ns // NS_PER_S
-                    backup_s, failure_s = (None if age_s is None else age_s + elapsed_s for age_s in ages_s)
-                    reports[name] = replace(report, backup_age_s=backup_s, failure_age_s=failure_s)
-        return reports
 
     def _build_url(self, service: Service, runs_on: Sequence[str]) -> str:
         """Return the service's URL for browsers, by its site, its app's `url`, or its address; empty if it has none.
@@ -456,10 +483,9 @@ class _SnapshotBuilder:
         """
         if service.answers_at:
             return True
-        others = self.inventory.services_of(service.address) if service.address and service.run is RunMode.ONCE else ()
-        names = {service.name, *(other.name for other in others if other.run is RunMode.ONCE)}
-        reports = self.peer_reports[node].services.reports
-        return not any(report.service in names and report.state is ServiceState.MISSING for report in reports)
+        others = self._run_once_services[service.address] if service.address and service.run is RunMode.ONCE else [service]
+        reports = (self._reports_by_service[other.name].get(node) for other in others)
+        return not any(report and report.state is ServiceState.MISSING for report in reports)
 
     def _is_live(self, peer_report: PeerReport) -> bool:
         return peer_report.heartbeat is not None and not peer_report.silent and not peer_report.heartbeat.leaving
@@ -479,6 +505,14 @@ class _SnapshotBuilder:
             for other, losses in self.losses_by_node.items()
             if other != name and name in losses and not self.peer_reports[other].silent
         ]
+
+
+def _age_backups(report: DataReport, elapsed_s: int) -> DataReport:
+    ages_s = (report.backup_age_s, report.failure_age_s)
+    if ages_s == (None, None):
+        return report
+    backup_s, failure_s = (None if age_s is None else age_s + elapsed_s for age_s in ages_s)
+    return replace(report, backup_age_s=backup_s, failure_age_s=failure_s)
 
 
 def _build_service_node_view(node: str, report: ServiceReport, newest: ServiceReport | None) -> ServiceNodeView:

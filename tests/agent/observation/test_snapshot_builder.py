@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
 
 import pytest
@@ -11,8 +12,8 @@ from picluster.agent.observation.snapshot_diff import SnapshotDiff
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
-from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held, Services
-from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.core.model.messages import Cause, DataReport, DataReports, Hearing, Heartbeat, Held, Services
+from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState, NodeView
 from picluster.core.texts.moves import describe_cause, describe_move
 from picluster.dashboard.summary_sentence import describe_cluster_state
@@ -355,3 +356,30 @@ def test_a_node_that_was_unplugged_before_the_others_started_is_not_starting_for
 def test_an_observer_that_hears_nobody_stops_waiting():
     snapshot = take_snapshot(INVENTORY, {}, SILENT_NS, "12:00:00", listened_ns=3_000 * MS)
     assert {view.state for view in snapshot.nodes} == {NodeState.SILENT}
+
+
+def count_snapshot_steps(apps: int) -> int:
+    """The lines of Python that build a snapshot with so many apps, each at an address of its own."""
+    names = [f"app{number}" for number in range(apps)]
+    services = tuple(Service(name, f"{name}.service", RunMode.ONCE, name, app=name) for name in names)
+    summary = Services(tuple(ServiceReport(name, ServiceState.RUNNING) for name in names))
+    data = DataReports(tuple(DataReport(name, 10) for name in names))
+    reports = {name: PeerReport(heartbeat(name), services=summary, data=data) for name in NAMES}
+    steps = []
+
+    def trace(*_):
+        steps.append(1)
+        return trace
+
+    other_trace = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        take_snapshot(replace(INVENTORY, services=services), reports, SILENT_NS, "")
+    finally:
+        sys.settrace(other_trace)
+    return len(steps)
+
+
+def test_three_times_the_services_cost_three_times_the_work():
+    count_snapshot_steps(1)  # constructors are compiled at their first use
+    assert count_snapshot_steps(60) < 3.1 * count_snapshot_steps(20)
