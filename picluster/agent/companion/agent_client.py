@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 from picluster.agent.companion.part_states import PartStates
 from picluster.agent.requests import FollowEvents, GetOwnNode, GetOwnServices, GetStatus
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import ServiceReport
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
@@ -103,6 +104,16 @@ class AgentClient:
             self._event_arrived.wait_for(lambda: self._event_count != last_count or self.ended, timeout_s)
             self._per_thread.events = self._event_count
             return self._event_count != last_count
+
+    def await_start_queue(self, timeout_s: float) -> None:
+        """Sleep while apps wait for their turn to start here. For a part that would build snapshots for nothing meanwhile,
+        and take the processor from them."""
+        end_s = time.monotonic() + timeout_s
+        with suppress(ControlError):
+            while not self.ended and time.monotonic() < end_s:
+                if not any(report.find_reason(Code.QUEUED) for report in self.get_own_services().values()):
+                    return
+                self.rest(CACHE_S)
 
     def rest(self, time_s: float | None = None) -> None:
         """Sleep for `time_s` seconds, or without a limit if that is None, but wake up when the companion stops."""

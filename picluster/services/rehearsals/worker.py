@@ -59,6 +59,7 @@ class RehearsalWorker:
                 pause_s = self.turn(time.monotonic(), time.time())
             self._agent.rest(BUSY_S)
             self._agent.wait(pause_s - BUSY_S)
+            self._agent.await_start_queue(IDLE_S)  # no rehearsal begins while a service starts
 
     def turn(self, now_s: float, wall_s: float) -> float:
         """Report new results to the agent, request a rehearsal if one is due, and return the seconds until the next turn.

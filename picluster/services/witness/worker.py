@@ -49,3 +49,5 @@ def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
             agent.rest(0 if witness.is_in_doubt else TROUBLE_S)
             if is_steady:
                 agent.wait(STEADY_S - TROUBLE_S)
+            if not witness.is_in_doubt:
+                agent.await_start_queue(STEADY_S - TROUBLE_S)

@@ -22,6 +22,8 @@ RETRY_COUNTERS_S = 1.0
 """The time between two requests for the counters of other nodes, until one of them has answered."""
 HEARTBEAT_DELAY_S = 1.0
 """The time after an event by which the heartbeats of all nodes show its result."""
+QUEUE_DELAY_S = 3.0
+"""How much later the moves are counted while many apps start here, each with several events."""
 
 
 def threads(place: NodeSettings, watch: AgentClient) -> Iterator[CompanionPart]:
@@ -50,6 +52,8 @@ def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
             )
             watch.wait(QUIET_S if counter_sync.settled else RETRY_COUNTERS_S)
             watch.rest(HEARTBEAT_DELAY_S)
+            if place.inventory.services:
+                watch.await_start_queue(QUEUE_DELAY_S)
 
 
 def fetch_counters(host: str, port: int) -> Mapping[str, Plain]:
