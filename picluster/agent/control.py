@@ -122,9 +122,9 @@ class ControlServer:
             case requests.BackupMade():
                 agent.data.receive_backup(now_ns, request)
             case requests.Rehearse() | requests.Rehearsed() | requests.Rehearsing():
-                agent.services.outbox.has_news |= agent.services.rehearsals.receive(now_ns, request)
+                agent.services.outbox.has_data_news |= agent.services.rehearsals.receive(now_ns, request)
             case requests.Witnessed():
-                agent.services.outbox.has_news |= agent.services.reachability.receive_own(now_ns, request)
+                agent.services.outbox.has_data_news |= agent.services.reachability.receive_own(now_ns, request)
             case requests.SitesDown(urls):
                 agent.services.outbox.has_news |= agent.services.reporter.receive_down_sites(
                     now_ns, tuple(urls.splitlines())

@@ -146,6 +146,7 @@ class Agent:
         self.latency_meter = LatencyMeter(ports.clock, self.messenger, self.member)
         self._connections = DeadConnections(ports.clients, self.messenger, self.member, self.placement)
         self._waiting_clients = WaitingClients(ports.clients, self.services.reporter, self.placement)
+        self.services.on_first_answer = self._waiting_clients.let_in
         self._publisher = ServicePublisher(
             self.services,
             self.data,
@@ -155,6 +156,7 @@ class Agent:
             self._late_renewals,
             self._carry_out,
             self.emit,
+            lambda: self.on_service_change(),  # noqa: PLW0108  it is replaced later
         )
         self._peer_review = PeerReview(
             self._started_ns,
@@ -256,9 +258,7 @@ class Agent:
         for observation in ports.keeper.observations(readable):
             self._carry_out(self._handle_observation(clock.now_ns(), observation))
         self._continue_handovers(readable)
-        if self.services.outbox.has_news:
-            self._publisher.publish_states(clock.now_ns())
-            self.on_service_change()
+        self._publisher.publish_news(clock.now_ns())
         if now_ns >= self._connections.due_ns:
             self._connections.send_next_tickles(clock.now_ns())
         if readable:

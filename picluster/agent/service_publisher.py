@@ -15,6 +15,9 @@ from picluster.failover.effects import Effect
 from picluster.failover.member import Member
 
 SERVICE_REPORT_INTERVAL_NS = 1_500_000_000
+PROGRESS_PAUSE_NS = 20_000_000
+"""The progress of many starts is published after a pause of this length for each of them. A report names all services, so
+one for each step would cost the square of their number."""
 
 
 class ServicePublisher:
@@ -28,6 +31,7 @@ class ServicePublisher:
         late_renewals: LateRenewals,
         carry_out: Callable[[Sequence[Effect]], None],
         emit: Callable[[Event], None],
+        on_change: Callable[[], None],
     ) -> None:
         self._services = services
         self._data = data
@@ -37,8 +41,10 @@ class ServicePublisher:
         self._late_renewals = late_renewals
         self._carry_out = carry_out
         self._emit = emit
+        self._on_change = on_change
         self.due_ns = 0
         """When the state of the services is next sent to the peers."""
+        self._published_ns = 0
         self._has_sent_data_report = False
         """Whether peers have had a report on data, which an empty one has to replace."""
 
@@ -47,26 +53,50 @@ class ServicePublisher:
         companion = self._data.get_companion_status(now_ns)
         return self._services.reporter.needs_publishing or bool(companion and companion.failures)
 
-    def publish_states(self, now_ns: int) -> None:
-        """Send the state of this node's services and data to all peers, and emit events for its changes.
+    def publish_news(self, now_ns: int) -> None:
+        """Publish what the outbox has marked, if that is due."""
+        outbox = self._services.outbox
+        if outbox.has_data_news:
+            self.publish_states(now_ns)
+        elif outbox.has_news or (
+            outbox.has_progress and now_ns >= self._published_ns + self._services.starting_count * PROGRESS_PAUSE_NS
+        ):
+            self._publish_services(now_ns)
 
-        The failover rules are told too, so that an address goes where its services are well.
-        """
-        self._services.outbox.has_news = False
+    def publish_states(self, now_ns: int) -> None:
+        """Send the state of this node's data and services to all peers."""
+        outbox = self._services.outbox
+        outbox.has_news |= outbox.has_data_news
+        outbox.has_data_news = False
         self.due_ns = now_ns + SERVICE_REPORT_INTERVAL_NS
-        self._waiting_clients.update_queues(now_ns)
-        why_late = self._late_renewals.describe_cause(now_ns, self._member.fitness.note)
-        reports = self._services.reporter.build_reports(now_ns)
-        for event in self._services.changes.take_new_events(now_ns, why_late, reports):
-            self._emit(event)
-        self._member.maintained = self._services.orders.maintained
-        self._carry_out(self._member.set_unable(now_ns, *self._services.reporter.judge_addresses(now_ns, reports)))
         data_reports = self.build_data_reports(now_ns)
         # The data goes first, since `status` waits only for the services.
         if data_reports != DataReports() or self._has_sent_data_report:
             self._has_sent_data_report = True
             self._messenger.send_data_reports(now_ns, data_reports)
-        self._messenger.send_services(now_ns, self._services.reporter.build_summary(now_ns, reports))
+        self._publish_services(now_ns)
+
+    def _publish_services(self, now_ns: int) -> None:
+        """Send the state of this node's services to all peers, and emit events for its changes.
+
+        The failover rules are told too, so that an address goes where its services are well.
+        """
+        outbox = self._services.outbox
+        has_changed = outbox.has_news or outbox.has_progress
+        outbox.has_news = False
+        outbox.has_progress = False
+        self._published_ns = now_ns
+        reporter = self._services.reporter
+        reports = reporter.build_reports(now_ns)
+        self._waiting_clients.update_queues(now_ns, reports)
+        why_late = self._late_renewals.describe_cause(now_ns, self._member.fitness.note)
+        for event in self._services.changes.take_new_events(now_ns, why_late, reports):
+            self._emit(event)
+        self._member.maintained = self._services.orders.maintained
+        self._carry_out(self._member.set_unable(now_ns, *reporter.judge_addresses(now_ns, reports)))
+        self._messenger.send_services(now_ns, reporter.build_summary(now_ns, reports))
+        if has_changed:
+            self._on_change()
 
     def build_data_reports(self, now_ns: int) -> DataReports:
         reports = self._services.rehearsals.add_to_reports(

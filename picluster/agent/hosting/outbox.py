@@ -9,5 +9,9 @@ from dataclasses import dataclass
 class Outbox:
     has_news: bool = False
     """Whether something has changed that peers should know; the caller that sends it resets this."""
+    has_progress: bool = False
+    """Whether one of many starts has advanced. Peers hear of several such steps together."""
+    has_data_news: bool = False
+    """Whether peers should have the report on data, rehearsals and the witness before its time."""
     next_repeat_ns: int = 0
     """When the requests to the executor are sent again; 0 makes them due."""

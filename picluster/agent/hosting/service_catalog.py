@@ -41,6 +41,8 @@ class ServiceCatalog:
             for service in self.inventory.services
             if service.address is None or service.address in candidate_addresses
         ]
+        self.addresses = {service.name: service.address or "" for service in self.local_services}
+        """The address of each service that may run here, or an empty string."""
         self.pausable = find_pausable(self.local_services, self._updating_until_ns)
         self._kept_orders.use_services(self.inventory.services)
         apps = group_services_into_apps(

@@ -14,6 +14,7 @@ from picluster.agent.hosting.service_reporter import ServiceReporter
 from picluster.agent.hosting.user_orders import UserOrders
 from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import Event
 from picluster.core.model.services import ServiceReport, ServiceState
 
@@ -45,7 +46,7 @@ class ServiceChanges:
         Also records how long services took to start. `why_late` tells what would keep this node from renewing its leases.
         """
         yield from self._events.report_maintenance(maintained=self._orders.maintained)
-        addresses = {service.name: service.address or "" for service in self._catalog.local_services}
+        addresses = self._catalog.addresses
         yield from self._events.report_removals(addresses)
         yield from self._events.report_restarts(addresses)
         yield from self._events.report_pauses(addresses, why_late)
@@ -53,7 +54,8 @@ class ServiceChanges:
         self._leases.record_takeover_times(now_ns)
         for report in reports or self._reporter.build_reports(now_ns):
             if report.state is ServiceState.RUNNING:
-                self._leases.record_start_time(now_ns, report.service, addresses[report.service])
+                answered_ns = now_ns - round((report.passed_s or 0) * NS_PER_S)
+                self._leases.record_start_time(answered_ns, report.service, addresses[report.service])
             if self._events.record_health(report):
                 address = addresses[report.service]
                 yield self._events.build_state_event(report, address, partial(self._explain_stop, now_ns, report, address))

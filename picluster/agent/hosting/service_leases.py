@@ -108,10 +108,10 @@ class ServiceLeases:
     def record_takeover_times(self, now_ns: int) -> None:
         self._taken_ns = {address: self._taken_ns.get(address, now_ns) for address in self.held_addresses}
 
-    def record_start_time(self, now_ns: int, service: str, address: str) -> None:
+    def record_start_time(self, answered_ns: int, service: str, address: str) -> None:
         """Note that the service answers. Only the first call after the takeover of its address sets its time."""
         if (taken_ns := self._taken_ns.get(address)) is not None:
-            self.start_ms.setdefault(service, (now_ns - taken_ns) // 1_000_000)
+            self.start_ms.setdefault(service, max(0, answered_ns - taken_ns) // 1_000_000)
             self._tasks.used_mb.pop(service, None)
 
     # ── a newer inventory ───────────────────────────────────────────────────────────────────────────────────────────

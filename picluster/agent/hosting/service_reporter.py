@@ -113,7 +113,7 @@ class ServiceReporter:
             and not is_stopped_or_updating
         )
 
-    def list_services_about_to_answer(self, now_ns: int) -> list[Service]:
+    def list_services_about_to_answer(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> list[Service]:
         """Return the single-instance services whose address is held here, and that are starting, restarting or moving."""
         held = (service for service in self._catalog.inventory.services if service.address in self._leases.held_addresses)
         awaited = [
@@ -123,9 +123,8 @@ class ServiceReporter:
         ]
         if not awaited or self._orders.maintained:
             return []
-        states = {
-            report.service: report.state for report in self.build_reports(now_ns) if not report.find_reason(Code.PAUSED)
-        }
+        reports = reports or self.build_reports(now_ns)
+        states = {report.service: report.state for report in reports if not report.find_reason(Code.PAUSED)}
         return [service for service in awaited if states.get(service.name) in TRANSITIONAL_STATES]
 
     @property

@@ -33,6 +33,8 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import ServiceReport, ServiceState
 
 REPEAT_REQUESTS_NS = 2_000_000_000
+FEW_STARTS = 8
+"""While more services than this are starting here, their steps towards running are no reason to publish at once."""
 
 
 class LocalServices:
@@ -52,6 +54,10 @@ class LocalServices:
         kept_orders = KeptOrders(boot, card, node, inventory)
         self._kept_orders = kept_orders
         self.outbox = Outbox()
+        self.on_first_answer: Callable[[str], None] = lambda _service: None
+        """Called with the name of a service whose check has passed for the first time in its run."""
+        self.starting_count = 0
+        """How many services the executor is starting, or has in its queue."""
         self.catalog = ServiceCatalog(node, inventory, kept_orders)
         self.handovers = DataHandovers(executor.ask)
         self.rehearsals = LocalRehearsals()
@@ -126,12 +132,15 @@ class LocalServices:
 
     def _receive_executor_reports(self, now_ns: int, reports: tuple[ServiceReport, ...]) -> None:
         """Store the executor's reports, update pauses and readiness, and restart services that an outdated order stopped."""
-
-        def list_states(service_reports: tuple[ServiceReport, ...]) -> list[tuple[str, ServiceState, str]]:
-            """Return the name, state and note of each report, which are the fields whose change is news for peers."""
-            return [(report.service, report.state, report.note) for report in service_reports]
-
-        self.outbox.has_news = self.outbox.has_news or list_states(reports) != list_states(self._states.executor_reports)
+        before = self._states.executor_reports
+        changes = [
+            (old, new)
+            for old, new in zip(before, reports, strict=False)
+            if old.state is not new.state or old.note != new.note or old.service != new.service
+        ]
+        self.starting_count = sum(report.state is ServiceState.STARTING for report in reports)
+        if changes or len(before) != len(reports):
+            self._note_change(is_progress=len(before) == len(reports) and all(_is_progress(*change) for change in changes))
         self._events.record_slow_stops(self._states.executor_reports, reports)
         self._states.executor_reports = reports
         resumed = self._paused.track_pauses(now_ns, reports)
@@ -139,20 +148,28 @@ class LocalServices:
             self.orders.apply_orders(ended)
         self._states.update_runs(now_ns, self.catalog.local_services, resumed)
 
+    def _note_change(self, *, is_progress: bool) -> None:
+        if is_progress and self.starting_count > FEW_STARTS:
+            self.outbox.has_progress = True
+        else:
+            self.outbox.has_news = True
+
     def record_check(self, now_ns: int, service: str, problem: str, *, passed: bool = True, port: int = 0) -> None:
         """Record the result of a service's health check, unless the service is paused or does not run. Raises ValueError if
         no such service may run here.
 
         `problem` is empty while the service counts as healthy, even if the last check has not `passed`.
         """
-        if service not in {service.name for service in self.catalog.local_services}:
+        if service not in self.catalog.addresses:
             raise ValueError(f"service {service!r} is not configured on this node")
         if service in self._paused.since_ns:
             return
-        if service in self._states.active_runs and self._states.active_runs[service].record_check(
-            now_ns, problem, passed=passed, port=port
-        ):
-            self.outbox.has_news = True
+        if run := self._states.active_runs.get(service):
+            is_first_answer = passed and not problem and run.passed_ns is None
+            if run.record_check(now_ns, problem, passed=passed, port=port):
+                self._note_change(is_progress=is_first_answer)
+            if is_first_answer:
+                self.on_first_answer(service)
 
     def receive_peer_data(self, now_ns: int, message: messages.DataReports, sender: str) -> None:
         """Remember how much memory each service uses on a peer, for its first start here, and what the peer cannot reach."""
@@ -164,3 +181,8 @@ class LocalServices:
         for moves in self.catalog.moves_by_app.values():
             moves.receive_peer_reports(now_ns, reports, is_unable=moves.app.parts[0].address in summary.unable)
         self.orders.adopt_peer_orders(now_ns, summary, sender)
+
+
+def _is_progress(old: ServiceReport, new: ServiceReport) -> bool:
+    is_on_its_way = old.state is ServiceState.STARTING and new.state in (ServiceState.STARTING, ServiceState.RUNNING)
+    return is_on_its_way and old.service == new.service

@@ -3,10 +3,13 @@ time. A client that is refused shows an error, or pauses for longer and longer; 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from picluster.agent.hosting.service_reporter import ServiceReporter
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.core.interfaces import TcpClients
 from picluster.core.measures import NS_PER_S
+from picluster.core.model.services import ServiceReport
 
 LONGEST_WAIT_NS = 20 * NS_PER_S
 """Windows gives up a connection attempt after 21 s. A program that starts for longer may show its progress meanwhile."""
@@ -23,14 +26,20 @@ class WaitingClients:
         """The time until which clients wait, for each service that does not answer yet."""
         self._waiting: set[str] = set()
 
-    def update_queues(self, now_ns: int) -> None:
+    def let_in(self, service: str) -> None:
+        """End the wait for a service that has answered, without a look at the others."""
+        if service in self._waiting:
+            self._waiting.remove(service)
+            self._clients.let_in(service)
+
+    def update_queues(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> None:
         """Hold back new connections to services that are about to answer, and let them in when these do or the time is over.
 
-        Call it when a service or an address has changed, and a few times a second.
+        Call it when a service or an address has changed, and a few times a second. A caller that has the present `reports`
+        passes them, to save their computation.
         """
-        starting = {
-            service.name: service for service in self._services.list_services_about_to_answer(now_ns) if service.tcp_ports
-        }
+        awaited = self._services.list_services_about_to_answer(now_ns, reports)
+        starting = {service.name: service for service in awaited if service.tcp_ports}
         self._until_ns = {name: self._until_ns.get(name, now_ns + LONGEST_WAIT_NS) for name in starting}
         should_wait = {name for name, until_ns in self._until_ns.items() if now_ns < until_ns}
         for name in self._waiting - should_wait:

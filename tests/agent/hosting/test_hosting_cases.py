@@ -106,7 +106,9 @@ def test_new_clients_wait_at_tcp_ports_for_20_s_of_each_start(coming, expected):
         keep_waiting=lambda address, _, ports: done.append((address, *ports)), let_in=lambda _: done.append("let in")
     )
     clients = WaitingClients(
-        kernel, SimpleNamespace(list_services_about_to_answer=by_time.get), SimpleNamespace(get_floating_address=str)
+        kernel,
+        SimpleNamespace(list_services_about_to_answer=lambda now_ns, _reports: by_time[now_ns]),
+        SimpleNamespace(get_floating_address=str),
     )
     for now_ns in by_time:
         clients.update_queues(now_ns)
