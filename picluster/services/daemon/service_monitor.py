@@ -34,7 +34,8 @@ STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
 ASK_ALL_NS = 20_000_000_000
 """Interval of queries about units that are stopped and have no process."""
-ABSENT_VIEW_NS = 400_000_000
+RECENT_VIEW_NS = 400_000_000
+"""How long the view of a container that starts, is blocked or runs elsewhere is used, unless its unit's state changes."""
 PODMAN_KILL_MARGIN_S = 2
 """Podman kills a container this long before its `stop_s` is over."""
 FULL_CARD = Reason(Code.CARD_FULL)
@@ -55,8 +56,8 @@ class ServiceMonitor:
         self.restarts: dict[str, RestartState] = defaultdict(RestartState)
         self.failure_reasons: dict[str, Reason | None] = {}
         """The reason for each service's last failure."""
-        self.steady_views: dict[str, tuple[UnitView, int]] = {}
-        """The cached view of each service whose state does not change, and the time until which it is used."""
+        self._cached_views: dict[str, tuple[UnitView, int]] = {}
+        """The view of each container whose lease is far from its end, and the time until which it is used."""
         self._last_views: dict[str, tuple[Task, UnitView, int]] = {}
         self._shares = ShareWatch(world.systemd, world.file_system)
         self._share_waits = ShareWaits(world.shares_in_check)
@@ -77,6 +78,7 @@ class ServiceMonitor:
         """Remember that this executor has started the service. An end note other than `last_end_note` then shows an exit."""
         self._end_notes[service] = last_end_note
         self._started.add(service)
+        self._cached_views.pop(service, None)
 
     def has_started(self, service: str) -> bool:
         return service in self._started
@@ -86,6 +88,7 @@ class ServiceMonitor:
         self.restarts.pop(service, None)
         self._end_notes.pop(service, None)
         self._started.discard(service)
+        self._cached_views.pop(service, None)
 
     def expect_restart(self, task: Task) -> None:
         """Ask systemd for the service's main process, so that the coming restart is noticed however quick it is."""
@@ -121,12 +124,10 @@ class ServiceMonitor:
             units = (task.unit for task in self._tasks.values() if asks_for_all or not self._is_dormant(task))
             systemd.request_states([*units, *other_units])
         safely_leased = self._lifecycle.list_safely_leased_services(now_ns)
-        queued = self._lifecycle.get_queue_reasons()
-        usual_states = {name: "inactive" if name in queued else "active" for name in safely_leased}
         views = self._reuse_absent_views(now_ns)
         for name, task in self._tasks.items():
             if name not in views:
-                views[name] = self._observe_with_cache(task, now_ns, usual_states.get(name))
+                views[name] = self._observe_with_cache(task, now_ns, is_safely_leased=name in safely_leased)
                 self._last_views[name] = task, views[name], now_ns
         return views
 
@@ -137,25 +138,30 @@ class ServiceMonitor:
         return {
             name: view
             for name, (task, view, seen_ns) in self._last_views.items()
-            if task.restart and name not in held and now_ns < seen_ns + ABSENT_VIEW_NS and task == self._tasks[name]
+            if task.restart and name not in held and now_ns < seen_ns + RECENT_VIEW_NS and task == self._tasks[name]
             if view.state == self._world.systemd.state(task.unit) == "inactive"
             and not (view.pids or view.frozen or self._world.processes.pids(name))
         }
 
-    def _observe_with_cache(self, task: Task, now_ns: int, usual_state: str | None) -> UnitView:
-        """Return the service's view, which is cached for two seconds while an app's container stays in its `usual_state`.
+    def _observe_with_cache(self, task: Task, now_ns: int, *, is_safely_leased: bool) -> UnitView:
+        """Return the service's view. That of an app's container is cached while its unit's state stays the same.
 
-        So the processes and notes of an app that just runs, or waits for its turn, are read less often.
+        It is used for two seconds if the container just runs, or waits for its turn or for another container. So a change of
+        one service causes no look at the processes and notes of the others.
         """
-        view, until_ns = self.steady_views.pop(task.name, (GONE, 0))
-        is_steady = task.restart and self._world.systemd.state(task.unit) == usual_state
-        is_steady = is_steady and task.name not in self._lifecycle.pauses
-        if is_steady and view.state == usual_state and now_ns < until_ns:
-            self.steady_views[task.name] = view, until_ns
+        view, until_ns = self._cached_views.pop(task.name, (GONE, 0))
+        state = self._world.systemd.state(task.unit)
+        may_cache = task.restart and is_safely_leased and task.name not in self._lifecycle.pauses
+        if may_cache and view.state == state and now_ns < until_ns:
+            self._cached_views[task.name] = view, until_ns
             return view
         view = self._observe_service(task, now_ns)
-        if is_steady and view == UnitView(usual_state or "", view.pids) and view.has_processes is (usual_state == "active"):
-            self.steady_views[task.name] = view, now_ns + STATUS_NS
+        is_due_to_start = task.name in self._started and (view.may_have_job or not view.paused)
+        is_waiting = state == "inactive" and not (is_due_to_start or view.has_processes)
+        is_running = state == "active" and view.has_processes
+        if may_cache and (is_waiting or is_running or state == "activating"):
+            is_steady = state != "activating" and view == UnitView(state, view.pids)
+            self._cached_views[task.name] = view, now_ns + (STATUS_NS if is_steady else RECENT_VIEW_NS)
         return view
 
     def _is_dormant(self, task: Task) -> bool:
@@ -166,7 +172,7 @@ class ServiceMonitor:
         if not task.once or task.name in self._started:
             return False
         is_inactive = self._world.systemd.state(task.unit) == "inactive"
-        return is_inactive and (task.name in self.steady_views or not self._world.processes.pids(task.name))
+        return is_inactive and (task.name in self._cached_views or not self._world.processes.pids(task.name))
 
     def _observe_service(self, task: Task, now_ns: int) -> UnitView:
         """Build a fresh view of the service from systemd and the kernel, and update its record of crashes and obstacles."""

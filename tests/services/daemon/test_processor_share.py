@@ -142,6 +142,17 @@ def test_while_a_start_lasts_only_its_unit_is_polled(tmp_path):
     assert board.systemd.queries.count("app9-db.service") == 0
 
 
+def test_news_of_one_unit_causes_no_look_at_the_others_that_start(tmp_path):
+    board = Takeover(tmp_path, 30, start_ns=99 * S)
+    board.run(25)
+    assert list(board.systemd.states.values()).count("activating") == 18
+    board.systemd.read = lambda: True
+    board.calls.clear()
+    board.run(2)
+    assert board.calls["passes"] == 200
+    assert board.calls["pids"] <= 18 * 5 + 42
+
+
 def test_a_start_delays_no_kill(tmp_path):
     board = Takeover(tmp_path, 1, start_ns=99 * S)
     life_end_ns = board.now_ns + 2 * S + 130 * MS
