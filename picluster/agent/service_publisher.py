@@ -62,6 +62,9 @@ class ServicePublisher:
             outbox.has_progress and now_ns >= self._published_ns + self._services.starting_count * PROGRESS_PAUSE_NS
         ):
             self._publish_services(now_ns)
+        elif outbox.has_new_run:
+            self._on_change()
+        outbox.has_new_run = False
 
     def publish_states(self, now_ns: int) -> None:
         """Send the state of this node's data and services to all peers."""

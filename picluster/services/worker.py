@@ -1,7 +1,8 @@
 """The part that runs the health checks of this node's services, and reports the results to the agent.
 
 The agent receives every result. If the whole board hangs while its network still answers, the results stop, and the agent
-treats that as a failure. A service that starts is checked as often as possible, so that it counts as running when it does.
+treats that as a failure. A service that starts is checked often once its unit is active, so that it counts as running when
+it does.
 """
 
 from __future__ import annotations
@@ -48,6 +49,8 @@ class _CheckState:
     """The time since which a published port leads nowhere, or None."""
     starting_s: float | None = None
     """The time since which the service is starting, or None."""
+    retry_s: float = 0.0
+    """When a service that is starting is checked again."""
     called_port: int = 0
     """The service's port, if the agent does not know it."""
 
@@ -112,25 +115,39 @@ def _check_if_due(
     """
     service = state.service
     began_s = time.monotonic()
-    if report is None or report.state not in ACTIVE or report.find_reason(Code.QUEUED, Code.AWAITS_MEMORY):
+    if report is None or not _awaits_results(state, report):
         state.failures = 0
         state.due_s = 0.0
         state.lost_s = None
         state.starting_s = None
+        state.retry_s = 0.0
         return began_s + (SLOW_S if report is None or report.state in ACTIVE else IDLE_S)
     state.starting_s = (state.starting_s or began_s) if report.state is ServiceState.STARTING else None
     is_due = began_s >= state.due_s
+    if state.starting_s is not None and not is_due and began_s < state.retry_s:
+        return state.retry_s
     if is_due:
         state.due_s = _compute_next_due_s(began_s, service.check.every_s if service.check else PORTS_S)
     if is_due or state.starting_s is not None:
         with suppress(ControlError):
-            if not _report_lost_ports(state, report, leads_nowhere, watch):
+            if not _report_lost_ports(state, leads_nowhere, watch):
                 _check_and_report(state, report, run_check, watch, is_due=is_due)
     if state.starting_s is None:
         return state.due_s
     now_s = time.monotonic()
     # A check that takes long would take the processor from the program that starts.
-    return now_s + min(SLOW_S, max(QUICK_S, (now_s - state.starting_s) / 40, 4 * (now_s - began_s)))
+    state.retry_s = now_s + min(SLOW_S, max(QUICK_S, (now_s - state.starting_s) / 40, 4 * (now_s - began_s)))
+    return state.retry_s
+
+
+def _awaits_results(state: _CheckState, report: ServiceReport) -> bool:
+    """Tell whether the agent has a use for a check. It ignores results until the unit is active, and then names what it
+    waits for, unless it does not know the port."""
+    if report.state is not ServiceState.STARTING:
+        return report.state in ACTIVE
+    if state.called_port:
+        return not report.find_reason(Code.QUEUED, Code.AWAITS_MEMORY)
+    return bool(report.find_reason(Code.CHECK_PENDING, Code.PORT_PENDING))
 
 
 def _check_and_report(
@@ -159,19 +176,16 @@ def _check_and_report(
     watch.ask(CheckResult(service.name, reported_problem, passed=not problem, port=state.called_port))
 
 
-def _report_lost_ports(
-    state: _CheckState, report: ServiceReport, leads_nowhere: Callable[[Port], bool], watch: AgentClient
-) -> bool:
+def _report_lost_ports(state: _CheckState, leads_nowhere: Callable[[Port], bool], watch: AgentClient) -> bool:
     """Report a service whose published port keeps leading nowhere. Return whether a port leads nowhere now.
 
-    That has to last for `LOST_S` after Podman has started the container: before, it has reserved the port without the rules,
-    for as long as a slow board needs.
+    That has to last for `LOST_S`. The unit must be active: before, Podman has reserved the port without the rules, for as
+    long as a slow board needs.
     """
     service = state.service
     published_ports = service.ports if service.container and not service.container.uses_host_network else ()
     lost_port = next((port for port in published_ports if port.protocol == "tcp" and leads_nowhere(port)), None)
-    is_started = report.state is not ServiceState.STARTING or report.find_reason(Code.CHECK_PENDING, Code.PORT_PENDING)
-    state.lost_s = (state.lost_s or time.monotonic()) if lost_port and is_started else None
+    state.lost_s = (state.lost_s or time.monotonic()) if lost_port else None
     if state.lost_s is not None and time.monotonic() >= state.lost_s + LOST_S:
         if time.monotonic() < state.lost_s + RESTORING_S:
             watch.ask(Updating(service.name, PORTS_S))

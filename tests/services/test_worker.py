@@ -1,10 +1,13 @@
 """The part that asks services whether they are well, and what it tells the agent."""
 
+import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from picluster.agent.companion.agent_client import AgentClient
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.containers import Container, Port
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import Check, CheckKind, RunMode, Service, ServiceReport, ServiceState
@@ -15,7 +18,7 @@ DNS = Service(
 )
 
 
-def agent(state, heard, ports=None):
+def agent(state, heard, ports=None, reasons=()):
     """An agent of pi1 on which the service is in that state; what it is told of checks goes into the list."""
 
     def ask(request):
@@ -23,7 +26,7 @@ def agent(state, heard, ports=None):
             heard.append(request["problem"])
         if request["do"] == "restart-service":
             heard.append("restart")
-        return {"reports": to_plain([ServiceReport("dns", state, ports=ports)])}
+        return {"reports": to_plain([ServiceReport("dns", state, ports=ports, reasons=reasons)])}
 
     return AgentClient(ask, lambda _request: iter(()))
 
@@ -68,7 +71,7 @@ def test_a_published_port_that_leads_nowhere_is_reported_and_restarts_nothing(mo
 @pytest.mark.parametrize(("running", "tried"), [(None, ["9090"]), ((9090,), ["9090"]), ((8080,), ["8080"]), ((), [])])
 def test_a_service_without_a_check_is_awaited_at_the_port_of_the_version_that_runs(running, tried):
     heard, targets = [], []
-    watch = agent(ServiceState.STARTING, heard, running)
+    watch = agent(ServiceState.STARTING, heard, running, [make_reason(Code.PORT_PENDING, 9090)])
     pauses_of(watch, 1)
     service = replace(DNS, check=None, container=Container("dns"), ports=(Port(9090, 80),))
     check_services([service], lambda check: targets.extend(check.target) or "", watch)
@@ -86,11 +89,31 @@ def test_what_does_not_run_here_is_not_asked():
 
 def test_a_service_that_starts_is_checked_more_often_than_its_check_says():
     heard = []
-    watch = agent(ServiceState.STARTING, heard)
+    watch = agent(ServiceState.STARTING, heard, reasons=[Reason(Code.CHECK_PENDING)])
     pauses = pauses_of(watch, 3)
+    wait = watch.wait
+    watch.wait = lambda time_s: time.sleep(max(0, time_s)) or wait(time_s)
     check_services([replace(DNS, check=replace(DNS.check, every_s=600))], lambda _check: "refused", watch)
     assert heard == ["", "", ""], "only a check that was due counts as a failure"
     assert max(pauses) <= SLOW_S
+
+
+def test_a_service_is_not_checked_before_its_unit_is_active():
+    """The agent would ignore the result."""
+    heard = []
+    watch = agent(ServiceState.STARTING, heard)
+    pauses_of(watch, 3)
+    check_services([DNS], lambda _check: "", watch)
+    assert heard == []
+
+
+def test_events_of_other_services_cause_no_further_checks_of_one_that_starts(monkeypatch):
+    monkeypatch.setattr("picluster.services.worker.time", SimpleNamespace(monotonic=lambda: 1.0))
+    heard = []
+    watch = agent(ServiceState.STARTING, heard, reasons=[Reason(Code.CHECK_PENDING)])
+    pauses_of(watch, 30)
+    check_services([replace(DNS, check=replace(DNS.check, every_s=600))], lambda _check: "refused", watch)
+    assert len(heard) == 1
 
 
 def pauses_of(watch, turns):

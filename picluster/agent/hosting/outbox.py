@@ -11,6 +11,8 @@ class Outbox:
     """Whether something has changed that peers should know; the caller that sends it resets this."""
     has_progress: bool = False
     """Whether one of many starts has advanced. Peers hear of several such steps together."""
+    has_new_run: bool = False
+    """Whether a unit has become active. The companion has to know that at once, since it begins to check the service."""
     has_data_news: bool = False
     """Whether peers should have the report on data, rehearsals and the witness before its time."""
     next_repeat_ns: int = 0

@@ -139,6 +139,7 @@ class LocalServices:
             if old.state is not new.state or old.note != new.note or old.service != new.service
         ]
         self.starting_count = sum(report.state is ServiceState.STARTING for report in reports)
+        self.outbox.has_new_run |= any(new.state is ServiceState.RUNNING is not old.state for old, new in changes)
         if changes or len(before) != len(reports):
             self._note_change(is_progress=len(before) == len(reports) and all(_is_progress(*change) for change in changes))
         self._events.record_slow_stops(self._states.executor_reports, reports)

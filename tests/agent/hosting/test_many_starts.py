@@ -61,7 +61,7 @@ def test_the_steps_of_many_starts_are_published_together(starts):
     for name in NAMES[:30]:
         starts.start(name)
     assert len(starts.peer.heard_of(Services)) <= 5
-    assert len(starts.notices) <= 5
+    assert 30 <= len(starts.notices) <= 35, "the companion hears at once only of each active unit"
     starts.bench.run(300)
     assert starts.state_at_peer(NAMES[29]) is ServiceState.RUNNING
     assert [event.service for event in starts.bench.told(EventKind.SERVICE_UP)] == NAMES[:30]
