@@ -25,6 +25,10 @@ from picluster.discovery.system.mdns_session import Session, SightingReceiver
 
 DEBOUNCE_S = 0.05
 """Addresses rarely change alone: DHCP removes one and adds another."""
+FRUITLESS_READS = 3
+BUSY_DEBOUNCE_S = 1.0
+"""The debounce after so many changes in a row that concerned no announced interface. Each container that starts causes some,
+and each read lists the interfaces of all containers."""
 RETRY_S = 5.0
 POLL_S = 1.0
 """The interval of checks on systems that do not report changes."""
@@ -111,12 +115,20 @@ class SessionSupervisor:
     async def _wait_for_change(self, interfaces: tuple[OwnInterface, ...], timeout_s: float | None) -> None:
         """Wait for the stop or for changed interfaces, checking at least every `timeout_s`. A timeout of `RETRY_S` ends the
         wait even without a change."""
+        clock = asyncio.get_running_loop().time
+        fruitless_reads = 0
         while not self.stopping:
+            read_s = clock()
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._wake.wait(), timeout_s)
+            fruitless_reads = fruitless_reads if clock() < read_s + BUSY_DEBOUNCE_S else 0
             if self._wake.is_set() and not self.stopping:
                 await asyncio.sleep(DEBOUNCE_S)
+                calm_s = read_s + BUSY_DEBOUNCE_S if fruitless_reads >= FRUITLESS_READS else read_s
+                while clock() < calm_s and not (self.stopping or self._is_renewal_due):
+                    await asyncio.sleep(DEBOUNCE_S)
             self._wake.clear()
+            fruitless_reads += 1
             if timeout_s == RETRY_S or self._is_renewal_due or self._read_interfaces() != interfaces:
                 return
 
