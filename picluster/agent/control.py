@@ -11,6 +11,7 @@ from picluster.agent import requests
 from picluster.agent.daemon import Agent
 from picluster.agent.reloads import Reloads
 from picluster.core.app_marks import AppMark, AppPlace
+from picluster.core.frozen import replace
 from picluster.core.interfaces import Callers
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.serialization import Plain, to_plain
@@ -48,8 +49,8 @@ class ControlServer:
         """Carry out one caller's request, and return the fields of the answer; None if it has none."""
         agent = self._agent
         match request:
-            case requests.GetStatus():
-                return {"status": build_agent_status(agent, self.reloads.last_refusal)}
+            case requests.GetStatus(nodes_only):
+                return {"status": _list_nodes(agent) if nodes_only else build_agent_status(agent, self.reloads.last_refusal)}
             case requests.GetOwnNode():
                 return {"node": to_plain(agent.build_node_view())}
             case requests.GetOwnServices():
@@ -195,6 +196,11 @@ def _describe_companion(agent: Agent) -> Plain:
     """Return the companion's status; None unless it reports, and runs with the same files as the agent."""
     status = agent.data.get_companion_status(agent.ports.clock.now_ns())
     return to_plain(status) if status and status.digest == agent.settings.public_digest else None
+
+
+def _list_nodes(agent: Agent) -> Plain:
+    """Return an answer to the request `status` that has only the view of the nodes."""
+    return {"cluster": to_plain(replace(agent.build_snapshot("", nodes_only=True), addresses=()))}
 
 
 def build_agent_status(agent: Agent, refusal: str = "") -> Plain:

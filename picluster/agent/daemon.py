@@ -458,8 +458,11 @@ class Agent:
         data = self._publisher.build_data_reports(now_ns)
         return PeerReport(heartbeat, heard_age_ns=0, endpoint="here", services=services, data=data)
 
-    def build_snapshot(self, clock: str) -> ClusterSnapshot:
-        """Return the whole cluster as this agent sees it. `clock` is the time of day as text."""
+    def build_snapshot(self, clock: str, *, nodes_only: bool = False) -> ClusterSnapshot:
+        """Return the whole cluster as this agent sees it. `clock` is the time of day as text.
+
+        With `nodes_only`, it lacks the services and the events.
+        """
         now_ns = self.ports.clock.now_ns()
         peer_reports = collect_peer_reports(self.messenger, now_ns)
         peer_reports[self.messenger.identity.node] = self._build_own_report(now_ns)
@@ -472,6 +475,8 @@ class Agent:
         notices += tuple(self._network.reachability.describe_failures())
         valid_reports = self._last_takeovers.drop_outdated_holds(peer_reports, now_ns)
         known_holders = self.member.find_other_holders(now_ns)
+        if nodes_only:
+            return take_snapshot(replace(self.inventory, services=()), valid_reports, self.messenger.silent_ns, clock)
         return take_snapshot(self.inventory, valid_reports, self.messenger.silent_ns, clock, events, notices, known_holders)
 
     def emit(self, event: Event) -> None:

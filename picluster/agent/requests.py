@@ -14,6 +14,9 @@ from picluster.core.requests import Request
 class GetStatus(Request, do="status"):
     """Ask for the agent's state and its view of the cluster. The answer has `status` (`picluster.core.model.status`)."""
 
+    nodes_only: bool = False
+    """Whether the view of the nodes is enough, which costs far less. Agents before 0.9.0 answer in full."""
+
 
 class GetOwnServices(Request, do="own-services"):
     """Ask for the state of each service on this node. The answer has `reports`."""

@@ -64,4 +64,5 @@ def group_services_into_apps(services: Iterable[Service]) -> dict[str, App]:
 
 def find_side_parts(services: Iterable[Service]) -> frozenset[str]:
     """Return the names of the containers that their apps can do without, and whose failure moves nothing."""
-    return frozenset(part.name for app in group_services_into_apps(services).values() for part in {*app.parts} - {*app.main})
+    apps = group_services_into_apps(services).values()
+    return frozenset(part.name for app in apps for part in app.parts) - {part.name for app in apps for part in app.main}

@@ -5,10 +5,13 @@ from dataclasses import replace
 import pytest
 
 from picluster import __version__
+from picluster.agent.requests import GetStatus
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import EventKind
 from picluster.core.model.messages import DataReports, Services
 from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.core.model.status import read_status
+from tests.agent.support.served import ServedAgent
 from tests.agent.support.workbench import Bench
 
 NAMES = [f"app{number}" for number in range(40)]
@@ -90,3 +93,13 @@ def test_neither_clients_nor_the_measured_time_wait_for_the_publication(starts):
     starts.answer(NAMES[1])
     starts.bench.run(1_000)
     assert starts.services.leases.start_ms[NAMES[1]] - starts.services.leases.start_ms[NAMES[0]] == 50
+
+
+def test_the_replicator_can_ask_for_the_nodes_without_the_services(tmp_path):
+    served = ServedAgent(tmp_path, SERVICE.format(0, 8_000))
+    try:
+        whole, short = (read_status(served.asked(dict(GetStatus(flag)))["status"]).cluster for flag in (False, True))
+    finally:
+        served.close()
+    assert short.nodes == whole.nodes
+    assert (len(whole.services), short.services) == (1, ())
