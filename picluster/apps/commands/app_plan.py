@@ -35,8 +35,9 @@ from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.docker_tools import leave_out_tools
+from picluster.apps.mounts.local_projects import locate_local_source
 from picluster.apps.mounts.old_folders import OldFolders
-from picluster.apps.mounts.plan import NewApp, locate_local_source, plan_folders
+from picluster.apps.mounts.plan import NewApp, plan_folders
 from picluster.apps.recipes.commands.keep_choice import choose_keep
 from picluster.apps.routes.reading import read_routes
 from picluster.core.model.containers import is_within
@@ -114,7 +115,8 @@ def plan_app(
     extras = {"shares": shares, "volumes": places, "folders": renamed, "main": main, "leave_out": list(project.left_out)}
     keys |= {key: value for key, value in (extras | {"url": facts.url}).items() if value}
     sections = _format_sections(name, keys, facts.images)
-    new_text = append_checked_sections(remove_services(text, replaced.values()), str(path), sections)
+    edited_text = folders.edit_other_apps(remove_services(text, replaced.values()), str(path))
+    new_text = append_checked_sections(edited_text, str(path), sections)
     routes = read_routes(whole_project.convert_to_services(target, path).labelled) if facts.routes is None else facts.routes
     plan = SitePlan(
         path, new_text, routes, facts.machine_address, dict(facts.site_secrets), taken_addresses=facts.taken_addresses

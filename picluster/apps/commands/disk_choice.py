@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
@@ -13,9 +13,9 @@ from picluster.apps.compose.draft import ConversionTarget
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.docker_tools import leave_out_tools
 from picluster.apps.mounts.disks import ASSUMED_ROOM_BYTES, Disk, PathSize, Storage
+from picluster.apps.mounts.local_projects import build_local_project, locate_local_source
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.mounts.placed_folders import list_placed_folders
-from picluster.apps.mounts.plan import locate_local_source
 from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.apps.recipes.commands.keep_choice import measure_free_bytes
 from picluster.core.console.dialogue import ask_at_terminal, show_message
@@ -97,16 +97,23 @@ def _ask_to_leave(disk: Disk, proposal: str) -> bool:
     raise PiclusterError(f"{disk.path}: answer copy or leave, or list the folders to leave with --set shares=PATH,PATH")
 
 
-def survey_local_folders(projects: Iterable[ComposeProject], inventory: Path) -> OldFolders:
-    """Return the folders that these Compose files mount, with the sizes of those that this computer has."""
+def survey_local_folders(projects: Iterable[ComposeProject], inventory: Path, names: Sequence[str] = ()) -> OldFolders:
+    """Return the folders that these Compose files mount, with the sizes of those that this computer has.
+
+    `names` are those of their apps, which are needed to group several.
+    """
     places: dict[str, Path] = {}
-    for project in projects:
+    named_projects = []
+    for number, project in enumerate(projects):
         with suppress(PiclusterError):  # planning the app reports it
             imported = leave_out_tools(project)[0].convert_to_services(ConversionTarget("app", "", is_app=True), inventory)
             for origin in (volume.origin for volume in imported.volumes if volume.origin):
                 places[locate_local_source(str(project.folder), origin)] = project.files.resolve_path(origin)
+            named_projects += [build_local_project(names[number], str(project.folder), imported)] if names else []
     sizes = {source: measure_folder(place) for source, place in places.items() if os.path.lexists(place)}
     return OldFolders(
+        projects=named_projects,
+        moving=frozenset(project.name for project in named_projects),
         real_paths={source: place.as_posix() for source, place in places.items() if source.startswith("~")},
         measures={source: PathSize(False, size, size) for source, size in sizes.items() if size is not None},
         local_paths=tuple(places),

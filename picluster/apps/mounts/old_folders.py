@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from picluster.apps.mounts.disks import PathSize, Storage, group_folders, guess_disk
+from picluster.apps.mounts.groups import form_groups
 from picluster.apps.moves.folder_matching import list_data_mounts, paths_overlap
 from picluster.apps.moves.projects import OldProject
 from picluster.core.frozen import frozen_dataclass
@@ -34,7 +35,7 @@ class FolderUse:
 class OldFolders:
     """The folders that the containers of a machine with Docker mount.
 
-    If `machine` is empty, the apps come from Compose files on this computer, and there are no `projects`.
+    If `machine` is empty, the apps come from Compose files on this computer, and `projects` stand for these.
     Only the keys of `real_paths` may contain symbolic links.
     """
 
@@ -61,9 +62,9 @@ class OldFolders:
         for project in self.projects:
             other_folders = folders - {self.resolve(project.folder)}
             for container in project.containers:
-                for mount in list_data_mounts(container):
+                for mount in list_data_mounts(container) if self.machine else container.mounts:
                     path = self.resolve(mount.source)
-                    is_around = any(is_within(folder, path) for folder in other_folders)
+                    is_around = bool(self.machine) and any(is_within(folder, path) for folder in other_folders)
                     facts = (mount.is_written, container.is_running, is_around)
                     uses.append(FolderUse(project.name, container.name, path, mount.target, *facts))
         return uses
@@ -102,8 +103,22 @@ class OldFolders:
 
     def find_outermost(self, path: str) -> str:
         """Return the outermost folder that a container mounts around this path, or the path itself. All within it has one
-        decision."""
-        return min((use.path for use in self._relevant_uses if is_within(path, use.path)), key=len, default=path)
+        decision.
+
+        A mount of whole projects, as for a backup or an editor, does not count for what lies in their folders.
+        """
+        outermost = path
+        for folder in (path[:end] for end in range(len(path), 0, -1) if path[end : end + 1] in ("", "/")):
+            if folder in self._mounted_paths:
+                outermost = folder
+            if folder in self._local_project_folders:
+                break
+        return outermost
+
+    def are_one_folder(self, other: str, path: str) -> bool:
+        """Tell whether the other path lies in the same outermost folder as this one, or has it."""
+        outermost = self.find_outermost(path)
+        return paths_overlap(other, outermost) if self.machine else self.find_outermost(other) == outermost
 
     def survey_storage(self, is_placed: Callable[[str], bool]) -> Storage:
         """Return what the moving apps would bring. `is_placed` tells whether an earlier app has settled a folder."""
@@ -131,6 +146,8 @@ class OldFolders:
     def list_sharing_uses(self, path: str) -> list[FolderUse]:
         """Return the mounts that lie in the same outermost mounted folder as this path."""
         outermost = self.find_outermost(path)
+        if outermost in self._uses_by_folder:
+            return self._uses_by_folder[outermost]
         return [use for use in self._relevant_uses if is_within(use.path, outermost)]
 
     def explain_staying(self, path: str) -> str:
@@ -146,27 +163,52 @@ class OldFolders:
             return f"{first_use.container} stays with Docker and uses {'it' if first_use.path == path else first_use.path}"
         return ""
 
-    def find_partners(self, project: str) -> set[str]:
+    def find_partners(self, project: str) -> Sequence[str]:
         """Return this project and all moving projects that share a copied folder with it, directly or by way of others."""
-        partners = [project]
-        for partner in partners:
-            for path in (path for path in self._list_local_folders(partner) if not self.explain_staying(path)):
-                users = {
-                    use.project for use in self.list_sharing_uses(path) if use.path in self._list_local_folders(use.project)
-                }
-                partners.extend(users.intersection(self.moving).difference(partners))
-        return set(partners)
+        return self._groups.get(project, [project])
 
     def has_staying_folder(self, project: str) -> bool:
         """Return whether the project mounts a folder of the machine's own disks that is not copied to the Pis."""
-        return any(map(self.explain_staying, self._list_local_folders(project)))
+        return project in self._tied_to_machine
 
-    def _list_local_folders(self, project: str) -> list[str]:
-        """Return the folders that the project mounts from the machine's own disks, without single files."""
-        paths = (use.path for use in self._relevant_uses if use.project == project)
-        return [
-            path for path in paths if not self.is_on_file_server(path) and not self.measures.get(path, PathSize()).is_file
-        ]
+    @cached_property
+    def _groups(self) -> dict[str, list[str]]:
+        ports = {
+            project.name: {str(port) for container in project.containers for port in container.ports if port.number}
+            for project in self.projects
+            if project.name in self.moving
+        }
+        ties = (
+            [use.project for use in uses if use.project in self.moving and self._is_local_folder(use.path)]
+            for folder, uses in self._uses_by_folder.items()
+            if not self.explain_staying(folder)
+        )
+        return form_groups(ports, ties)
+
+    @cached_property
+    def _tied_to_machine(self) -> set[str]:
+        staying = (uses for folder, uses in self._uses_by_folder.items() if self.explain_staying(folder))
+        return {use.project for uses in staying for use in uses if self._is_local_folder(use.path)}
+
+    def _is_local_folder(self, path: str) -> bool:
+        """Tell whether the path is on the machine's own disks, and no single file."""
+        return not self.is_on_file_server(path) and not self.measures.get(path, PathSize()).is_file
+
+    @cached_property
+    def _uses_by_folder(self) -> dict[str, list[FolderUse]]:
+        """The relevant mounts by their outermost folder."""
+        uses: dict[str, list[FolderUse]] = {}
+        for use in self._relevant_uses:
+            uses.setdefault(self.find_outermost(use.path), []).append(use)
+        return uses
+
+    @cached_property
+    def _mounted_paths(self) -> set[str]:
+        return {use.path for use in self._relevant_uses}
+
+    @cached_property
+    def _local_project_folders(self) -> set[str]:
+        return set() if self.machine else {project.folder for project in self.projects}
 
     @cached_property
     def _relevant_uses(self) -> list[FolderUse]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.moves.folder_matching import list_data_mounts
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import AppSource, apps_of
 
@@ -21,10 +22,14 @@ class PlacedFolder:
     place: str
     """The volume and the path in it, as the key `volumes` takes them; empty if the folder was left where it is."""
     is_share: bool = False
+    origin: str = ""
+    """Its name in the app's key `volumes`; empty if it has none, as a part of another of its folders."""
 
 
 def find_moved_projects(inventory: Inventory, old_folders: OldFolders) -> dict[str, AppSource]:
     """Return the apps that came from this Docker, or will, by the names of their projects."""
+    if not old_folders.machine:
+        return apps_of(inventory)
     apps_by_project = {}
     for app in apps_of(inventory).values():
         machine, _, name = app.origin.partition(":")
@@ -50,8 +55,21 @@ def list_placed_folders(inventory: Inventory, old_folders: OldFolders) -> Iterat
                 yield PlacedFolder(app, old_folders.resolve(share), "", is_share=True)
             for mount in (mount for mount in spec.mounts if mount.volume and old_folders.machine):
                 source = old_folders.find_source(projects[app.name], part, mount.target) if app.name in projects else ""
-                yield PlacedFolder(app, source, f"{mount.volume}/{mount.path}".rstrip("/"))
+                origin = next((one.origin for one in app.data if (one.volume, one.path) == (mount.volume, mount.path)), "")
+                yield PlacedFolder(app, source, f"{mount.volume}/{mount.path}".rstrip("/"), origin=origin)
         for folder in () if old_folders.machine else app.data:
-            yield PlacedFolder(
-                app, folder.origin and app.docker_path_of(folder), f"{folder.volume}/{folder.path}".rstrip("/")
-            )
+            source = folder.origin and app.docker_path_of(folder)
+            yield PlacedFolder(app, source, f"{folder.volume}/{folder.path}".rstrip("/"), origin=folder.origin)
+
+
+def drop_separate_copies(folders: Sequence[PlacedFolder]) -> list[PlacedFolder]:
+    """Return the folders without those that have other files than an earlier one of the same path, or around it."""
+    kept: list[PlacedFolder] = []
+    firsts: dict[str, PlacedFolder] = {}
+    for placed in folders:
+        others = (other for other in firsts.values() if is_within(placed.source, other.source))
+        nearest = max(others, key=lambda other: len(other.source), default=placed)
+        if placed.place == nearest.place + placed.source.removeprefix(nearest.source):
+            kept.append(placed)
+            firsts.setdefault(placed.source, placed)
+    return kept

@@ -10,15 +10,17 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
 from picluster.apps.compose.mounts import DOCKER_SOCKETS, DOCKER_VOLUMES
 from picluster.apps.mounts.decisions import MountDecision, MountOutcome, warn_of_staying_folder
+from picluster.apps.mounts.local_projects import build_local_project, include_apps, locate_local_source
 from picluster.apps.mounts.old_folders import OldFolders
-from picluster.apps.mounts.placed_folders import PlacedFolder, find_moved_projects, list_placed_folders
+from picluster.apps.mounts.placed_folders import PlacedFolder, drop_separate_copies, find_moved_projects, list_placed_folders
+from picluster.apps.mounts.regrouping import Regrouping, find_enclosing_place
 from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
-from picluster.core.texts.amounts import join_with_and
+from picluster.core.texts.amounts import join_first_few, join_with_and
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import AppSource, services_named
+from picluster.inventory.apps import services_named
 from picluster.inventory.survival import list_possible_hosts
 
 
@@ -51,9 +53,14 @@ class FolderPlan:
     folders: dict[str, str] = field(default_factory=dict)
     address: str = ""
     """The address of the apps with which it shares a folder."""
+    regrouping: Regrouping | None = None
     node: str = ""
     """The only node that may run it."""
     data_bytes: int = 0
+
+    def edit_other_apps(self, text: str, source: str) -> str:
+        """Return the inventory's text with the apps regrouped that the new one connects."""
+        return self.regrouping.apply(text, source) if self.regrouping else text
 
 
 def plan_folders(app: NewApp, inventory: Inventory, old_folders: OldFolders) -> FolderPlan:
@@ -61,12 +68,10 @@ def plan_folders(app: NewApp, inventory: Inventory, old_folders: OldFolders) -> 
 
     Raises PiclusterError if a folder that apps share under a running Docker would have to be split.
     """
-    return _Planner(app, inventory, old_folders).make_plan()
-
-
-def locate_local_source(project_folder: str, origin: str) -> str:
-    """Return the path of a mount on this computer. One that begins with `~` stays as it is, and so does an empty one."""
-    return origin if not origin or origin.startswith("~") else posixpath.normpath(posixpath.join(project_folder, origin))
+    if not old_folders.machine:
+        app = replace(app, project=app.name)
+    project = build_local_project(app.name, app.folder, app.imported)
+    return _Planner(app, inventory, include_apps(old_folders, inventory, [project])).make_plan()
 
 
 class _Planner:
@@ -76,17 +81,23 @@ class _Planner:
         self._app = app
         self._inventory = inventory
         self._moved_projects = find_moved_projects(inventory, old_folders)
-        self._old_folders = replace(old_folders, moving=old_folders.moving | {app.project, *self._moved_projects})
+        self._old_folders = old_folders
         # A Compose file that is added under a second name is meant to have other data.
         self._placed_folders = [
             placed
             for placed in list_placed_folders(inventory, old_folders)
             if old_folders.machine or placed.app.folder != app.folder
         ]
-        self._plan = FolderPlan(shares=list(app.shares or ()))
+        ports = (str(port) for service in app.imported.services for port in service.ports)
+        self._regrouping = Regrouping(inventory, ports, app.address)
+        self._plan = FolderPlan(shares=list(app.shares or ()), regrouping=self._regrouping)
+        self._partners = old_folders.find_partners(app.project)
+        self._earlier_partners = [self._moved_projects[name] for name in self._partners if name in self._moved_projects]
         self._sources = {volume: self._find_source(volume) for volume in app.imported.volumes}
         self._own_places: dict[str, str] = {}
         """The folders that were given a place in its own volume, by their sources."""
+        self._reserved_folders: dict[str, str] = {}
+        """The same for the outermost folders around these."""
 
     def make_plan(self) -> FolderPlan:
         """Decide on each mount of the app, and return the finished plan."""
@@ -96,6 +107,8 @@ class _Planner:
         self._plan.decisions += dict.fromkeys(self._list_other_decisions())
         if self._app.shares is None:
             self._follow_partner_apps()
+        self._plan.address = self._regrouping.address
+        self._report_regrouping()
         return self._plan
 
     def _find_source(self, volume: Volume) -> str:
@@ -220,18 +233,8 @@ class _Planner:
             measure.stored_bytes if measure else None,
             warnings,
         )
-        outermost = old_folders.find_outermost(source)
-        earlier_folders = [
-            placed
-            for placed in self._placed_folders
-            if placed.place and placed.source and paths_overlap(placed.source, outermost)
-        ]
-        uses = (
-            use
-            for use in old_folders.list_sharing_uses(source)
-            if use.project in old_folders.moving - {*self._moved_projects, self._app.project}
-        )
-        other_apps = ", ".join(sorted({*(placed.app.name for placed in earlier_folders), *(use.project for use in uses)}))
+        earlier_folders = self._list_earlier_folders(source)
+        other_apps = self._name_other_users(source, earlier_folders)
         if earlier_folders and (obstacle := self._try_sharing_folder(volume, source, earlier_folders)):
             if old_folders.machine and not self._app.address:
                 raise PiclusterError(
@@ -278,6 +281,22 @@ class _Planner:
             f"a NAS, add --set shares={source}"
         )
 
+    def _list_earlier_folders(self, source: str) -> list[PlacedFolder]:
+        """Return the copied folders that belong with this one: those of the app's group, or else those of other apps."""
+        folders = [
+            placed
+            for placed in self._placed_folders
+            if placed.place and placed.source and self._old_folders.are_one_folder(placed.source, source)
+        ]
+        partners = {app.name for app in self._earlier_partners}
+        return [placed for placed in folders if placed.app.name in partners] or folders
+
+    def _name_other_users(self, source: str, earlier: Sequence[PlacedFolder]) -> str:
+        projects = {use.project for use in self._old_folders.list_sharing_uses(source)}
+        projects = projects.intersection(self._partners) - {self._app.project}
+        names = {self._moved_projects[name].name if name in self._moved_projects else name for name in projects}
+        return join_first_few(sorted(names)) or (earlier[0].app.name if earlier else "")
+
     def _place_in_own_volume(self, volume: Volume, source: str) -> None:
         """Choose the folder's path in the app's own volume, and record it in the plan.
 
@@ -288,81 +307,79 @@ class _Planner:
             if is_within(source, outer):
                 self._plan.volumes[self._choose_key(volume)] = f"{self._app.name}/{folder}{source.removeprefix(outer)}"
                 return
-        outermost = self._old_folders.find_outermost(source)
-        other_volumes = [other for other, path in self._sources.items() if not is_within(path, outermost)]
-        is_inner = outermost != source
-        folder = source[1:] if is_inner else volume.folder
-        reserved_folder = outermost[1:] if is_inner else volume.folder
-        if any(
-            paths_overlap(reserved_folder, other.folder)
-            and (is_inner or _rank_for_folder_name(other) < _rank_for_folder_name(volume))
-            for other in other_volumes
-        ):
-            folder = f"_folders/{folder}"
-            while any(is_within(folder, taken_folder) and not is_inner for taken_folder in self._own_places.values()):
-                folder = f"_{folder}"
+        folder = self._reserve_folder(volume, source) + source.removeprefix(self._old_folders.find_outermost(source))
         if folder != volume.folder:
             self._plan.folders[volume.origin or volume.folder] = folder
         self._own_places[source] = folder
 
+    def _reserve_folder(self, volume: Volume, source: str) -> str:
+        """Return the path in the app's own volume for the outermost folder around `source`."""
+        outermost = self._old_folders.find_outermost(source)
+        if outermost in self._reserved_folders:
+            return self._reserved_folders[outermost]
+        suffix = source.removeprefix(outermost)
+        if suffix and self._old_folders.machine:
+            folder = outermost[1:]
+        elif volume.folder.endswith(suffix):
+            folder = volume.folder.removesuffix(suffix)
+        else:
+            folder = posixpath.basename(outermost).lstrip("~") or "home"
+        other_volumes = (other for other, path in self._sources.items() if not is_within(path, outermost))
+        taken_folders = list(self._reserved_folders.values())
+        if any(paths_overlap(folder, taken) for taken in taken_folders) or any(
+            paths_overlap(folder, other.folder) and (suffix or _rank_for_folder_name(other) < _rank_for_folder_name(volume))
+            for other in other_volumes
+        ):
+            folder = f"_folders/{folder}"
+            while any(paths_overlap(folder, taken) for taken in taken_folders):
+                folder = f"_{folder}"
+        self._reserved_folders[outermost] = folder
+        return folder
+
     def _try_sharing_folder(self, volume: Volume, source: str, earlier: Sequence[PlacedFolder]) -> str:
         """Plan the folder at the place where earlier apps have it and return "", or return why that is impossible.
 
-        `source` is the folder's old path, and `earlier` has their overlapping folders. On success the app also shares the
-        address of one of them.
+        `source` is the folder's old path, and `earlier` has their folders that belong with it. On success the app shares
+        their address. If these are only parts of the outermost folder, they are gathered in one volume.
         """
-        inner_folders = [placed for placed in earlier if not is_within(source, placed.source)]
-        nearest = max(
-            (placed for placed in earlier if placed not in inner_folders),
-            key=lambda placed: len(placed.source),
-            default=earlier[0],
-        )
-        common_path = posixpath.commonpath([source, nearest.source])
-        suffix = nearest.source.removeprefix(common_path)
-        place = nearest.place.removesuffix(suffix) + source.removeprefix(common_path)
-        if nearest in inner_folders:
-            if self._old_folders.machine and (
-                moved_apps := [placed.app.name for placed in inner_folders if not placed.app.origin]
-            ):
-                return f"part of it was migrated with {moved_apps[0]}. Export and remove that app, then add both at once"
-            affected = (
-                placed
-                for placed in self._placed_folders
-                if is_within(placed.place, place) or (placed in inner_folders and is_within(placed.source, source))
-            )
-            is_alike = all(placed.place == place + placed.source.removeprefix(source) for placed in affected)
-            if not (is_alike and nearest.place.endswith(suffix) and "/" in place):
-                return "its parts are in different places on the Pis"
-        if obstacle := self._try_sharing_address(nearest.app):
+        outermost = self._old_folders.find_outermost(source)
+        migrated = [placed.app.name for placed in earlier if self._old_folders.machine and not placed.app.origin]
+        around = (placed for placed in earlier if is_within(source if migrated else outermost, placed.source))
+        if nearest := max(around, key=lambda placed: len(placed.source), default=None):
+            if obstacle := self._regrouping.try_joining([nearest.app]):
+                return obstacle
+            self._plan.volumes[self._choose_key(volume)] = nearest.place + source.removeprefix(nearest.source)
+            return ""
+        if migrated:
+            return f"part of it was migrated with {migrated[0]}. Export and remove that app, then add both at once"
+        parts = drop_separate_copies(earlier)
+        if obstacle := self._regrouping.try_joining(part.app for part in parts):
             return obstacle
-        self._plan.volumes[self._choose_key(volume)] = place
-        return ""
-
-    def _try_sharing_address(self, other_app: AppSource) -> str:
-        """Plan the new app at the floating address of another app and return "", or return the obstacle: it has another
-        address already, or one of its ports is taken there."""
-        address = str(other_app.specs[0].address)
-        floating = self._inventory.configuration.find_address(address)
-        if (self._plan.address or self._app.address) not in ("", address, str(floating and floating.address)):
-            return "they have different addresses"
-        taken_ports = {str(port) for service in self._inventory.services_of(address) for port in service.ports}
-        if clashes := taken_ports & {str(port) for service in self._app.imported.services for port in service.ports}:
-            return f"both would need port {min(clashes)} at one address"
-        self._plan.address = address
+        if place := find_enclosing_place(parts, outermost, self._placed_folders):
+            self._plan.volumes[self._choose_key(volume)] = place + source.removeprefix(outermost)
+        self._regrouping.gather(parts, outermost, place or f"{self._app.name}/{self._reserve_folder(volume, source)}")
         return ""
 
     def _follow_partner_apps(self) -> None:
         """Give the app the address or node of the projects with which it shares folders, also indirectly.
 
-        An app that comes later may share one folder with this app, and another with an earlier one.
+        An app that comes later may share one folder with this app, and another with an earlier one. That app names an
+        obstacle. Docker does not tell which of its folders earlier apps have left in place, so these keep their addresses.
         """
-        for project in sorted(self._old_folders.find_partners(self._app.project) - {self._app.project}):
-            if project in self._moved_projects:
-                self._try_sharing_address(
-                    self._moved_projects[project]
-                )  # an obstacle is named by the app that has both folders
-            elif self._old_folders.has_staying_folder(project):
-                self._plan.node = self._old_folders.node
+        old_folders = self._old_folders
+        for app in self._earlier_partners:
+            if not (old_folders.machine and self._regrouping.address):
+                self._regrouping.try_joining([app])
+        others = (name for name in self._partners if name != self._app.project and name not in self._moved_projects)
+        if old_folders.node and any(map(old_folders.has_staying_folder, others)):
+            self._plan.node = old_folders.node
+
+    def _report_regrouping(self) -> None:
+        """Add the edits of other apps to the warnings of the first shared folder."""
+        decisions = self._plan.decisions
+        if edits := tuple(self._regrouping.describe()):
+            index = next((index for index, one in enumerate(decisions) if one.outcome is MountOutcome.SHARED), 0)
+            decisions[index] = replace(decisions[index], warnings=(*decisions[index].warnings, *edits))
 
     def _refuse_mount_of_other_projects(self, source: str) -> None:
         """Raise PiclusterError if the folder contains other whole projects, unless the owner has used `--set shares`.

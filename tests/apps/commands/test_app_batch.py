@@ -52,16 +52,30 @@ def test_the_plan_is_that_of_the_whole_inventory(tmp_path, seed):
     assert quick == exact
 
 
+LINKS = {
+    "a route": lambda number: {"labels": route(f"app{number}", f"app{number}.home")},
+    "a folder": lambda number: {"volumes": ["/films:/films"], "ports": [f"{8000 + number}:80"]},
+    "a folder and one port": lambda _: {"volumes": ["/films:/films"], "ports": ["80:80"]},
+    "parts of a folder": lambda number: {"volumes": [f"/data{f'/{number}' * bool(number)}:/data"]},
+    "a chain of folders": lambda number: {"volumes": [f"/data/{number}:/in", f"/data/{number + 1}:/out"]},
+    "a name in each": lambda _: {"container_name": "db", "environment": {"DB_HOST": "db"}},
+    "calls to the first": lambda _: {"environment": {"HUB": "http://app00:80"}},
+    "a chain of calls": lambda number: {"environment": {"NEXT": f"http://app{number - 1:02}:80"}},
+}
+
+
 @pytest.mark.slow
-def test_each_further_app_costs_the_same_number_of_conversions(tmp_path, monkeypatch):
+@pytest.mark.parametrize("link", LINKS)
+def test_each_further_app_costs_the_same_number_of_conversions(tmp_path, monkeypatch, link):
     conversions = []
     convert = ComposeProject.convert_to_services
     monkeypatch.setattr(ComposeProject, "convert_to_services", lambda *words: conversions.append(1) or convert(*words))
     counts = []
-    for count in (3, 6, 9):
+    for count in (4, 7, 10):
         apps = {
-            name: {"image": name, "networks": ["front"], "volumes": ["./data:/data"], "labels": route(name, f"{name}.home")}
-            for name in (f"app{number}" for number in range(count))
+            f"app{number:02}": {"image": f"app{number}", "networks": ["front"], "volumes": ["./data:/data"]}
+            | LINKS[link](number)
+            for number in range(count)
         }
         conversions.clear()
         stacks = survey(tmp_path / str(count), apps)

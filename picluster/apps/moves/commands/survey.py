@@ -17,6 +17,7 @@ from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.project import ComposeProject, find_compose_file, list_stack_folders
 from picluster.apps.links.plan import LinkPlan
+from picluster.apps.mounts.local_projects import include_apps
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
 from picluster.apps.routes.decisions import RouteOutcome
@@ -146,7 +147,7 @@ class Survey:
 
         `answers` are the values of `--set`, which apply to each of the projects. The owner is not asked.
         """
-        folders = self._disk_choice.apply(self._survey_folders(project_names))
+        folders = include_apps(self._disk_choice.apply(self._survey_folders(project_names)), self.inventory)
         for project_name in project_names:
             name = join_name_parts(project_name, "")
             try:
@@ -211,4 +212,5 @@ class FolderSurvey(Survey):
         return ComposeProject(find_compose_file(self._folder / project_name)), AppFacts()
 
     def _survey_folders(self, project_names: Sequence[str]) -> OldFolders:
-        return survey_local_folders((self._projects[name] for name in project_names if name in self._projects), self.path)
+        projects = {join_name_parts(name, ""): self._projects[name] for name in project_names if name in self._projects}
+        return survey_local_folders(projects.values(), self.path, list(projects))
