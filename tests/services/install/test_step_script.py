@@ -18,6 +18,7 @@ from picluster.provision.node_context import CONTROLLERS
 from picluster.provision.plan import Plan
 from picluster.provision.steps import Write
 from picluster.services.containers.install import image_marker_path
+from picluster.services.firewall.install import SCRIPT as FIREWALL
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
 from tests.services.containers.test_install import IMAGE, READY
 
@@ -95,8 +96,10 @@ def test_no_module_writes_a_shell_program_into_a_unit():
 
 @pytest.mark.parametrize("parts", [("services",), ("agent",), ("services", "agent")])
 def test_the_script_is_written_before_any_file_that_calls_it(parts):
+    """The firewall comes earlier, since the script needs it. It calls the script only for containers that already run."""
     [plan] = Plan((plan_node(),)).limit_to_parts(parts).nodes
-    first, *callers = (step for step in list_writes(plan) if step.path == SCRIPT or SCRIPT.encode() in step.content)
+    writes = (step for step in list_writes(plan) if step.path != FIREWALL)
+    first, *callers = (step for step in writes if step.path == SCRIPT or SCRIPT.encode() in step.content)
     assert (first.path, first.mode, bool(callers)) == (SCRIPT, 0o755, True)
 
 
