@@ -21,10 +21,13 @@ def describe_app(inventory: Inventory, name: str, *more_rows: tuple[str, str]) -
     replicated = [volume.name for volume in volumes if len(volume.nodes) > 1]
     app = apps_of(inventory)[name]
     unreplicated = [_name_folder(folder) for folder in app.data if folder.volume not in replicated]
+    ports = list(dict.fromkeys(_list_open_ports(services)))
+    open_ports = f"{'port' if len(ports) == 1 else 'ports'} {', '.join(ports)}" if ports else "no port open to your network"
+    if any(service.container and service.container.uses_host_network for service in services):
+        open_ports = "any port that it opens on the host network"
     rows = {
         "runs on": [" or ".join(list_possible_hosts(inventory, services[0]))],
-        "address": [str(floating.address)] if floating else [],
-        "ports": list(_list_open_ports(services)) or ["none open to your network"],
+        "address": [f"{floating.address}, {open_ports}"] if floating else [],
         "sites": [site for service in services for site in service.sites],
         "shared network": [network for network, _ in app.hosts if not network.startswith(f"{app.project}_")],
         "replicated": [_name_folder(folder) for folder in app.data if folder.volume in replicated],
@@ -43,9 +46,6 @@ def _name_folder(folder: DataFolder) -> str:
 def _list_open_ports(services: Sequence[Service]) -> Iterator[str]:
     for service in services:
         if (container := service.container) is None:
-            continue
-        if container.uses_host_network:
-            yield "all that it opens on the host network"
             continue
         yield from (str(port) for port in service.ports if port.number not in container.door_ports)
         for ports in (ports for ports in container.network.unmanaged_ports if ports.number and not ports.at):

@@ -94,10 +94,11 @@ def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsy
         (
             "image: postgres, volumes: ['./db:/db'], networks: [front]",
             FRONT,
-            "none open to your network shared network front",
+            "no port open to your network shared network front",
         ),
         ("image: a, ports: ['127.0.0.1:1883:1883']", "", "it is open only to programs on the Pi itself"),
-        ("image: traefik, ports: [80]", "", "ports 80"),
+        ("image: a, network_mode: host", "", "any port that it opens on the host network"),
+        ("image: traefik, ports: [80]", "", "port 80"),
     ],
 )
 def test_other_facts_are_stated_and_leave_the_verdict_alone(desk, capsys, keys, more, note):
@@ -124,7 +125,7 @@ def test_add_and_check_list_the_same_facts(desk, capsys):
     keys = f"image: a, ports: {ports}, volumes: {mounts}, devices: [/dev/dri]"
     write_service(desk, keys, "\nvolumes: {cache: {}}").write({"home.toml": HOME})
     facts = (
-        "runs on pi1 or pi2 address 192.168.1.60 ports 8080, 53/udp, 7000-7100 replicated ./data, cache "
+        "runs on pi1 or pi2 address 192.168.1.60, ports 8080, 53/udp, 7000-7100 replicated ./data, cache "
         "not replicated /mnt/nas/films needs /dev/dri, /mnt/nas/films"
     )
     for words in ([*ADD, "--set=shares=/mnt/nas"], ["check"]):
@@ -135,7 +136,7 @@ def test_add_and_check_list_the_same_facts(desk, capsys):
 def test_data_on_one_pi_is_not_called_replicated(desk, capsys):
     write_service(desk, f"{WEB}, volumes: ['./data:/data']").write({"home.toml": HOME})
     assert main([*ADD, "--set=nodes=pi1"]) == 0
-    assert "runs on pi1 address 192.168.1.60 ports 80 not replicated ./data" in " ".join(capsys.readouterr().out.split())
+    assert "runs on pi1 address 192.168.1.60, port 80 not replicated ./data" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.parametrize("option", ["--dry-run", "--verbose", "--yes"])

@@ -37,6 +37,11 @@ def test_ten_apps_get_a_line_each_and_only_a_note_gets_more(add_stacks):
     assert "It becomes an empty folder" in output
 
 
+def test_the_table_has_the_mark_and_the_reservation_of_the_verdict(add_stacks):
+    row, verdict = (line for line in add_stacks((), stick="volumes: ['/dev:/dev']").splitlines() if line[:7] == "✓ stick")
+    assert row.partition(" but ")[2] == verdict.partition(" but ")[2] != ""
+
+
 def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
     names = ("notes", "photos", "wiki")
     keys = f"{DATA}, read_only: true, cpu_count: 2, expose: [80]"

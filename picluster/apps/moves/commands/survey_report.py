@@ -89,7 +89,11 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     nodes = dict.fromkeys(f" on {' and '.join(volume.nodes)}" for part in parts for volume in part.volumes)
     facts = [format_size(app.data_bytes)] if app.data_bytes else []
     facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
-    facts += [] if _can_survive(app.name, proposal) else [_describe_survival(app.name, proposal)]
+    verdict = _describe_survival(app.name, proposal)
+    if not _can_survive(app.name, proposal):
+        facts.append(verdict)
+    elif reservation := verdict.partition(", but ")[2]:
+        facts.append(f"but {reservation}")
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
 
