@@ -42,14 +42,14 @@ def follow(run_dir: Path, request: Mapping[str, str], timeout_s: float = ANSWER_
     return _make_client(run_dir).follow(request, timeout_s)
 
 
-def fetch_local_status(run_dir: Path, timeout_s: float = ANSWER_S, *, nodes_only: bool = False) -> AgentStatus:
+def fetch_local_status(run_dir: Path, timeout_s: float = ANSWER_S) -> AgentStatus:
     """Ask this machine's agent for its status. Raises ControlError if it does not answer.
 
     `run_dir` is the folder of the agent's socket.
     """
     from picluster.core.model.status import read_status  # noqa: PLC0415  saves memory in daemons that never ask
 
-    return read_status(ask(run_dir, GetStatus(nodes_only), timeout_s).get("status"))
+    return read_status(ask(run_dir, GetStatus(), timeout_s).get("status"))
 
 
 def _make_client(run_dir: Path) -> RequestClient:

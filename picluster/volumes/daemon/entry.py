@@ -421,10 +421,10 @@ def build_agent_reports(place: NodeSettings) -> AgentReports:
 def ask_addresses(place: NodeSettings) -> dict[str, str]:
     """Return the addresses of the nodes that the agent hears. Raises VolumeError.
 
-    The rest of the status is not parsed: it grows with the services, and a dead node is looked for several times a second.
+    The rest of the status is left out: it grows with the services, and a dead node is looked for several times a second.
     """
     try:
-        nodes = ask(place.run_dir, GetStatus())["status"]["cluster"]["nodes"]
+        nodes = ask(place.run_dir, GetStatus(nodes_only=True))["status"]["cluster"]["nodes"]
         return {node["name"]: node["endpoint"].rpartition(":")[0].strip("[]") for node in nodes if node.get("endpoint")}
     except (ControlError, LookupError, TypeError) as error:
         raise VolumeError(f"the agent does not report where the other nodes are: {error}") from error
