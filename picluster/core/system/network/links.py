@@ -1,5 +1,5 @@
-"""Creates and changes interfaces by rtnetlink (man 7 rtnetlink; linux/if_link.h, linux/if_addr.h), for the virtual Pis of
-the lab and of the tests. On a user's machine picluster creates and changes none.
+"""Creates and changes interfaces by rtnetlink (man 7 rtnetlink; linux/if_link.h, linux/if_addr.h), for containers, and for
+the virtual Pis of the lab and of the tests.
 
     with NetworkNamespace.create() as pi, Links() as switch, Links(pi) as board:
         switch.add_bridge("switch")
@@ -15,9 +15,8 @@ import ipaddress
 import socket
 import struct
 from types import TracebackType
-from typing import Self
+from typing import NamedTuple, Self
 
-from picluster.core.frozen import frozen_dataclass
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.netlink import (
     NLM_F_CREATE,
@@ -36,6 +35,7 @@ NETLINK_ROUTE = 0
 RTM_NEWLINK = 16
 RTM_DELLINK = 17
 RTM_GETLINK = 18
+RTM_SETLINK = 19
 RTM_NEWADDR = 20
 RTM_DELADDR = 21
 RTM_GETADDR = 22
@@ -49,6 +49,9 @@ IFLA_ADDRESS = 1
 IFLA_IFNAME = 3
 IFLA_LINK = 5
 IFLA_MASTER = 10
+IFLA_PROTINFO = 12
+IFLA_BRPORT_MODE = 4
+AF_BRIDGE = 7
 IFLA_LINKINFO = 18
 IFLA_NET_NS_FD = 28
 IFLA_INFO_KIND = 1
@@ -77,11 +80,10 @@ CACHE = struct.Struct("=IIII")
 NUMBER = struct.Struct("=I")
 
 
-@frozen_dataclass
-class LinkState:
+class LinkState(NamedTuple):
     """The state of an interface."""
 
-    index: int
+    index: int  # type: ignore[assignment]  # it hides a method of tuples
     name: str
     """The interface's name, or "" if the message does not contain it."""
     mac: str
@@ -90,11 +92,10 @@ class LinkState:
     """Whether it is up and has a carrier."""
 
 
-@frozen_dataclass
-class ConfiguredAddress:
+class ConfiguredAddress(NamedTuple):
     """An address on an interface."""
 
-    index: int
+    index: int  # type: ignore[assignment]  # it hides a method of tuples
     """The interface's index."""
     interface: ipaddress.IPv4Interface | ipaddress.IPv6Interface
     flags: int
@@ -204,6 +205,11 @@ class Links:
     def detach(self, name: str) -> None:
         """Disconnect a port from its bridge; it stays up."""
         self._change_interface(name, encode_attribute(IFLA_MASTER, NUMBER.pack(0)))
+
+    def allow_hairpin(self, name: str) -> None:
+        """Let a bridge send frames back through the port at which they came in."""
+        mode = encode_nested(IFLA_PROTINFO, encode_attribute(IFLA_BRPORT_MODE, b"\1"))
+        self._netlink.ask(RTM_SETLINK, 0, INTERFACE.pack(AF_BRIDGE, 0, self.state(name).index, 0, 0) + mode)
 
     def rename(self, name: str, to: str) -> None:
         """Rename the interface, which must be down."""

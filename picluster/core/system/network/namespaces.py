@@ -14,7 +14,6 @@ import os
 import select
 import signal
 import sys
-import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -41,7 +40,7 @@ OWN_NETWORK = "/proc/thread-self/ns/net"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def _call_libc(name: str, *arguments: object) -> None:
+def call_libc(name: str, *arguments: object) -> None:
     """Make a system call through the C library (Python has `os.unshare` and `os.setns` only since 3.12). Raises OSError."""
     if getattr(_libc, name)(*arguments) == -1:
         number = ctypes.get_errno()
@@ -57,10 +56,10 @@ def isolate(*, pids: bool = False, users: bool = True) -> None:
     """
     uid = os.getuid()
     gid = os.getgid()
-    _call_libc("unshare", CLONE_NEWNET | CLONE_NEWNS | (CLONE_NEWPID if pids else 0) | (CLONE_NEWUSER if users else 0))
+    call_libc("unshare", CLONE_NEWNET | CLONE_NEWNS | (CLONE_NEWPID if pids else 0) | (CLONE_NEWUSER if users else 0))
     if users:
         _write_id_maps(uid, gid, 0, 0)
-    _call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
+    call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
 
 
 def leave_network() -> None:
@@ -70,7 +69,7 @@ def leave_network() -> None:
     """
     uid = os.getuid()
     gid = os.getgid()
-    _call_libc("unshare", CLONE_NEWNET | (CLONE_NEWUSER if uid else 0))
+    call_libc("unshare", CLONE_NEWNET | (CLONE_NEWUSER if uid else 0))
     if uid:
         _write_id_maps(uid, gid, uid, gid)
 
@@ -118,7 +117,7 @@ def _run_intermediate_process(function: Callable[[], int], parent: int, error_wr
         os.write(error_writer, str(error.errno).encode())
         return 1
     os.close(error_writer)
-    _call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != parent:
         return 1
     lifeline, lifeline_writer = os.pipe()
@@ -138,13 +137,13 @@ def _run_as_init(function: Callable[[], int], lifeline: int) -> int:
     `lifeline` is the reading end of a pipe that the parent holds open. If it is closed already, 1 is returned and the
     function does not run.
     """
-    _call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     # getppid() always returns 0 here; but the pipe is closed if the parent has died.
     if select.select([lifeline], [], [], 0)[0]:
         return 1
     # /proc is optional: a container that hides parts of /proc forbids mounting it.
     with suppress(OSError):
-        _call_libc("mount", b"proc", b"/proc", b"proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, None)
+        call_libc("mount", b"proc", b"/proc", b"proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, None)
     return function()
 
 
@@ -156,7 +155,7 @@ def _run_and_exit(function: Callable[[], int]) -> NoReturn:
     except SystemExit as stop:
         code = stop.code if isinstance(stop.code, int) else int(stop.code is not None)
     except BaseException:  # the caller's code must not run twice
-        traceback.print_exc()
+        sys.excepthook(*sys.exc_info())
     finally:
         sys.stdout.flush()
         sys.stderr.flush()
@@ -176,13 +175,13 @@ def _wait_for_child(child: int) -> int:
 def mount_memory(directory: Path) -> None:
     """Mount an empty file system in memory on a directory, only in this mount namespace: it disappears with its content.
     Raises OSError without CAP_SYS_ADMIN: call `isolate` or `run_isolated` before."""
-    _call_libc("mount", b"tmpfs", os.fsencode(directory), b"tmpfs", MS_NOSUID | MS_NODEV, b"mode=0700")
+    call_libc("mount", b"tmpfs", os.fsencode(directory), b"tmpfs", MS_NOSUID | MS_NODEV, b"mode=0700")
 
 
 def limit_memory(directory: Path, size_bytes: int) -> None:
     """Limit the size of a file system made by `mount_memory`; 0 removes the limit. Raises OSError if it contains more
     already."""
-    _call_libc(
+    call_libc(
         "mount", b"none", os.fsencode(directory), None, MS_REMOUNT | MS_NOSUID | MS_NODEV, f"size={size_bytes}".encode()
     )
 
@@ -192,7 +191,7 @@ def mount_overlay(target: Path, layers: Sequence[Path], disk: Path, scratch: Pat
     (Documentation/filesystems/overlayfs.rst). `scratch` is an empty directory beside `disk` for the kernel. Raises
     OSError."""
     lower_directories = ":".join(map(str, layers))
-    _call_libc(
+    call_libc(
         "mount",
         b"overlay",
         os.fsencode(target),
@@ -206,12 +205,12 @@ def mount_overlay(target: Path, layers: Sequence[Path], disk: Path, scratch: Pat
 def mount_read_only(directory: Path) -> Iterator[None]:
     """Make everything below the directory read-only within the block, by a bind mount."""
     encoded_path = os.fsencode(directory)
-    _call_libc("mount", encoded_path, encoded_path, None, MS_BIND, None)
+    call_libc("mount", encoded_path, encoded_path, None, MS_BIND, None)
     try:
-        _call_libc("mount", b"none", encoded_path, None, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV, None)
+        call_libc("mount", b"none", encoded_path, None, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV, None)
         yield
     finally:
-        _call_libc("umount2", encoded_path, MNT_DETACH)
+        call_libc("umount2", encoded_path, MNT_DETACH)
 
 
 def describe_missing_namespaces() -> str:
@@ -238,11 +237,11 @@ class NetworkNamespace:
         """Create an empty network namespace, whose loopback interface is down. This thread stays in its own. Raises OSError
         without CAP_SYS_ADMIN: call `isolate` or `run_isolated` before."""
         with cls.current() as original:
-            _call_libc("unshare", CLONE_NEWNET)
+            call_libc("unshare", CLONE_NEWNET)
             try:
                 return cls.current()
             finally:
-                _call_libc("setns", original.fileno(), CLONE_NEWNET)
+                call_libc("setns", original.fileno(), CLONE_NEWNET)
 
     @classmethod
     def current(cls) -> Self:
@@ -256,11 +255,11 @@ class NetworkNamespace:
     def enter(self) -> Iterator[None]:
         """Move this thread into the namespace for the block, so that new sockets, processes and threads belong to it."""
         with NetworkNamespace.current() as original:
-            _call_libc("setns", self._descriptor, CLONE_NEWNET)
+            call_libc("setns", self._descriptor, CLONE_NEWNET)
             try:
                 yield
             finally:
-                _call_libc("setns", original.fileno(), CLONE_NEWNET)
+                call_libc("setns", original.fileno(), CLONE_NEWNET)
 
     def close(self) -> None:
         """Close the descriptor. Can be repeated."""
