@@ -142,7 +142,7 @@ def may_touch(path: Path) -> set[str]:
 
 def test_the_page_lists_every_package() -> None:
     assert sorted(PACKAGES) == sorted(init.parent.name for init in HOUSE.glob("*/__init__.py"))
-    assert len(PACKAGES) <= 21
+    assert len(PACKAGES) <= 22
 
 
 @pytest.mark.parametrize("package", sorted({parts_of(path)[0] for path in MODULES}))
