@@ -137,7 +137,7 @@ zoo: $(VENV)/dev
 	@$(BIN)/python -m tests.zoo $(LABS) $(ARGS)
 
 check: $(VENV)/dev
-	@$(BIN)/shellcheck $(addprefix picluster/services/systemd/picluster-,step links)
+	@$(BIN)/shellcheck picluster/runtime/systemd/*
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/python -m tests.portable.check_types
 	@$(BIN)/python -m tests.portable.check_build
 

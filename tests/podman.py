@@ -12,6 +12,7 @@ from pathlib import Path
 
 from picluster.inventory import load
 from picluster.services.containers.install import format_container_unit
+from picluster.services.containers.unit_settings import SETTING, parse_settings
 from tests.patience import until
 from tests.provision.example_nodes import INVENTORY
 from tests.support.step_script import StepScript
@@ -47,6 +48,24 @@ def _unescaped(escape):
     return {"n": "\n", "r": "\r", "t": "\t"}.get(escape[1], escape[1])
 
 
+def input_of(unit):
+    """What systemd gives to the unit's commands (man 5 systemd.exec, StandardInputText=)."""
+    lines = (line.removeprefix(SETTING) for line in unit.split("\n") if line.startswith(SETTING))
+    return "".join(re.sub(r"\\(.)", _unescaped, line).replace("%%", "%") + "\n" for line in lines)
+
+
+def settings_of(unit):
+    return parse_settings(input_of(unit))[0]
+
+
+def list_released_start_words(unit):
+    """The arguments of the step by which a unit of 0.8.0 has started this container."""
+    settings = settings_of(unit)
+    preparations = (word for one in settings.preparations for word in (*one, *[""] * (one[0] == "renew")))
+    step = "run-once" if settings.is_oneshot else "start"
+    return [step, words(unit, "ExecStart")[2], settings.image, settings.user, *preparations, "--", *settings.podman]
+
+
 def unit_of(text, *image):
     """Of the last service in this part of an inventory."""
     service = load(INVENTORY + text, "home.toml").services[-1]
@@ -64,6 +83,7 @@ class Podman:
             "CONTAINERS_STORAGE_CONF": str(place / "storage.conf"),
         }
         self.script = StepScript(place / "node")
+        self.has_released_units = False
 
     def run(self, *command, content=None):
         command = (*ONE_HIERARCHY, *command)
@@ -79,14 +99,14 @@ class Podman:
     def start(self, text, number, declared=(), before_podman=""):
         """Runs the unit's command for the last service of this part of an inventory, in the foreground, and without the
         network. Returns its output. `before_podman` is a shell line that runs just before Podman."""
-        command = words(self.script.redirect(unit_of(text, number, declared)), "ExecStart")
+        unit = self.script.redirect(unit_of(text, number, declared))
         self.script.stand_in("late-podman", f'{before_podman}\nexec podman "$@"')
-        here = {
-            "/usr/bin/podman": "late-podman",
-            "--detach": "--network=none",
-            "--sdnotify=conmon": "--sdnotify=ignore",
-        }
-        return self.run(*(here.get(word, word) for word in command))
+        here = {"/usr/bin/podman": "late-podman", "--detach": "--network=none", "--sdnotify=conmon": "--sdnotify=ignore"}
+        for word, replacement in here.items():
+            unit = unit.replace(f'"{word}"', f'"{replacement}"')
+        if self.has_released_units:
+            return self.run(self.script.path, *list_released_start_words(unit))
+        return self.run(*words(unit, "ExecStart"), content=input_of(unit).encode())
 
 
 @contextmanager

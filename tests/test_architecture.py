@@ -207,9 +207,9 @@ def test_one_module_enters_containers() -> None:
     files = [path for path in (*MODULES, *scripts) if parts_of(path)[0] != "lab"]
     assert {place(path) for path in files if entering.search(path.read_text(encoding="utf-8"))} == {
         "services/system/container_entry.py",
-        "services/systemd/picluster-step",  # its checks are started by the container's own unit
-        "services/systemd/picluster-links",  # it enters networks only
-        "services/layers/system/database_logs.py",  # it confines SQLite to a folder, within the container's unit
+        "runtime/system/checks.py",  # its checks are started by the container's own unit
+        "runtime/systemd/picluster-check-loop",  # the same
+        "runtime/system/mounts/database_logs.py",  # it confines SQLite to a folder, within the container's unit
         "apps/moves/proof/observation_script.py",  # it only reads, also on machines without picluster
     }
 

@@ -9,7 +9,7 @@ from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.inventory import load
 from picluster.notifications import paths as places
 from picluster.provision.secrets import Secrets
-from picluster.provision.software.unit_files import read_unit_files
+from picluster.runtime.rules import links
 from picluster.services.firewall.containers import DECOY_PORT
 from picluster.services.links.packet_rules import TUNNEL_PORT
 from picluster.services.system import registry_logins
@@ -41,7 +41,7 @@ def test_every_port_is_listed():
     inventory = load(INVENTORY, "home.toml")
     own = {DEFAULT_PORT + int(step) for step in ("0", *re.findall(r"(?m)^PORT_(?:STEP|OFFSET) = (\d+)", SOURCE))}
     own |= {agent_port(inventory.nodes[0]), haproxy.NAMES_PORT}
-    own.add(int(re.search(r"TUNNEL_PORT=(\d+)", read_unit_files()["picluster-links"])[1]))
+    own.add(links.TUNNEL_PORT)
     own |= {DECOY_PORT, TUNNEL_PORT}
     assert {int(port) for port in re.findall(r"(?m)^\| (?:TCP|UDP) (76\d\d) \|", part("Ports"))} == own
     of_recipes = re.findall(r'"(\d+)', " ".join(re.findall(r"(?m)^ports = (\[.*?\])", RECIPES)))

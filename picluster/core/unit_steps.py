@@ -1,7 +1,4 @@
-"""The steps that units of services call, and the command lines that call them.
-
-The shell script `picluster/services/systemd/picluster-step` carries them out, and describes their arguments.
-"""
+"""The command lines by which units call `picluster.runtime`. The runtime imports this too, so it stays light."""
 
 from __future__ import annotations
 
@@ -9,17 +6,23 @@ import re
 from enum import StrEnum
 from functools import lru_cache
 
-from picluster.core.model.containers import SECRET_WORD
-
+RUNTIME = "/usr/local/libexec/picluster-runtime"
+RUNTIME_MODULE = "picluster.runtime.system.program"
 SCRIPT_NAME = "picluster-step"
 SCRIPT = f"/usr/local/libexec/{SCRIPT_NAME}"
+"""Forwards a single step to the runtime."""
+HEALTH_LOOP = "/usr/local/libexec/picluster-check-loop"
 FIREWALL_REQUEST = "mend-firewall"
 """The file in the agent's run directory that starts `picluster-firewall.service`."""
-PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
+PLAIN_WORD = r"[A-Za-z0-9_@+=:,./-]+"
+SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
+"""Stands for a word of a command with a password. The unit gets it as a variable from the secret at `WORDS_FILE`, since
+every user of a node can read its inventory and its units."""
+RESTORE_UNFINISHED = "restore-unfinished"
 
 
 class UnitStep(StrEnum):
-    """The names of the steps. A rollback brings back the units of an earlier release, so none is ever renamed or
+    """The names of single steps. A rollback brings back the units of an earlier release, so none is ever renamed or
     removed."""
 
     CHECK_PERMIT = "check-permit"
@@ -62,13 +65,22 @@ def format_step(step: UnitStep, *arguments: str | int) -> str:
     return " ".join(_quote_word(str(word)) for word in (SCRIPT, step, *arguments))
 
 
+def format_runtime_command(command: str, service: str, *arguments: str) -> str:
+    """`picluster.runtime.system.program` lists the commands."""
+    return " ".join(map(_quote_word, (RUNTIME, command, service, *arguments)))
+
+
+def describe_interrupted_restore(service: str) -> str:
+    return f"its restore was interrupted. Run: picluster restore {service}"
+
+
 def _quote_word(word: str) -> str:
     """Escape an argument for a unit's command line, where systemd replaces percent signs and variables, and removes quotes
     (man 5 systemd.service). The placeholder of a secret stays as it is."""
     if SECRET_WORD.fullmatch(word):
         return word
     word = word.replace("%", "%%").replace("$", "$$")
-    if PLAIN_WORD.fullmatch(word):
+    if re.fullmatch(PLAIN_WORD, word):
         return word
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\r", "\\r").replace("\t", "\\t")
     return f'"{escaped}"'

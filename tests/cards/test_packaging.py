@@ -56,4 +56,4 @@ def test_a_wheel_has_them(tmp_path: Path) -> None:
     assert Path(where).is_relative_to(target)
     assert keys == [recipe.key for recipe in load_image_recipes()]
     assert int(length) == len(read_image_template("firstrun.sh"))
-    assert (target / "picluster/services/systemd/picluster-step").read_bytes().startswith(b"#!/bin/sh\n")
+    assert (target / "picluster/runtime/systemd/picluster-step").read_bytes().startswith(b"#!/bin/sh\n")

@@ -49,7 +49,7 @@ TARGETS = {
     "balance": Target("core/balance.py", "controller/commands/test_balance.py"),
     "slow starts": Target("core/slow_starts.py", "core/test_slow_starts.py"),
     "apps/add": Target(
-        "apps/needs.py apps/commands/disk_choice.py apps/commands/app_batch.py",
+        "inventory/survival.py apps/needs.py apps/commands/disk_choice.py apps/commands/app_batch.py",
         "apps/commands/test_check_marks.py apps/commands/test_app_batch.py apps/mounts/test_disks.py",
     ),
     "majority": Target("core/majority.py", "core/test_majority.py"),
@@ -113,6 +113,7 @@ TARGETS = {
         "apps/mounts/plan.py apps/moves/proxy_decision.py apps/moves/settings/comparison.py",
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",
     ),
+    "runtime": Target("runtime/rules", "runtime", "runtime/test_layers.py runtime/test_links.py"),
     "services/links": Target("services/links/peers.py services/links/calls.py", "services/links/test_peers.py apps/links"),
     "services/card": Target(
         "services/card/system/verification.py provision/remote/card/mending.py",
@@ -129,7 +130,7 @@ TARGETS = {
     ),
     "packet-rules": Target(
         "controller/plan/packet_rules.py services/firewall/containers.py services/old_addresses/section.py "
-        "agent/system/ruleset_watch.py",
+        "agent/system/ruleset_watch.py services/firewall/selection.py services/firewall/lost_rules.py",
         "services/old_addresses/test_ports.py agent/system/test_ruleset_watch.py",
         "services/firewall services/old_addresses/test_packet_rules.py sites/vpn/test_forwarding.py",
     ),

@@ -1,24 +1,20 @@
 """Copies of a node's scripts that keep all of their files in a folder, and can be given stand-ins for programs."""
 
-import re
 import shlex
 import subprocess
 from types import SimpleNamespace
 
 from picluster.controller.plan.packet_rules import derive_packet_rules
-from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
+from picluster.core.unit_steps import RUNTIME, SCRIPT, SCRIPT_NAME
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeContext
 from picluster.provision.software.standalone import build_standalone_program
-from picluster.provision.software.unit_files import read_unit_files
-from picluster.services.containers.container_mounts import PINS
+from picluster.provision.software.unit_files import read_runtime_programs, read_unit_files
+from picluster.services.containers.places import PINS
 from picluster.services.firewall.install import PROGRAM
 from picluster.services.firewall.rule_file import RULES
 from picluster.services.logs.places import LOGS
 from tests.support.standalone import install_program
-
-NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv)")
-BEGINNING = re.compile(r"^set -e?u\n", re.MULTILINE)
 
 
 class StepScript:
@@ -26,13 +22,13 @@ class StepScript:
         """`root` stands for the node's root folder. Its path needs no quotes."""
         self.root = root
         self.path = root / SCRIPT_NAME
+        self.runtime = root / RUNTIME.rpartition("/")[2]
         for folder in ("run/picluster-volumes", "opt/picluster/bin"):
             (root / folder).mkdir(parents=True, exist_ok=True)
         install_program(root, "picluster-firewall", build_standalone_program(PROGRAM))
-        for name in (SCRIPT_NAME, "picluster-links"):
-            text = NODE_PATH.sub(lambda path: f"{root}{path[0]}", read_unit_files()[name])
-            text = BEGINNING.sub(lambda line: f"{line[0]}PATH={root}/opt/picluster/bin:$PATH\n", text, count=1)
-            self.write(name, text.replace("/proc/1/ns/net", "/proc/self/ns/net")).chmod(0o755)
+        install_program(root, "picluster-links", read_unit_files()["picluster-links"])
+        for path, text in read_runtime_programs().items():
+            install_program(root, path.rpartition("/")[2], text)
 
     def write_rules(self, inventory, node, files=None):
         """Write the node's packet rules as `up` does, and return the command that loads them."""
@@ -46,9 +42,8 @@ class StepScript:
 
     def redirect(self, unit_text):
         """Return the text of a unit that calls this copy."""
-        return (
-            unit_text.replace(SCRIPT, str(self.path)).replace(PINS, f"{self.root}{PINS}").replace(LOGS, f"{self.root}{LOGS}")
-        )
+        text = unit_text.replace(SCRIPT, str(self.path)).replace(RUNTIME, str(self.runtime))
+        return text.replace(PINS, f"{self.root}{PINS}").replace(LOGS, f"{self.root}{LOGS}")
 
     def write(self, path, text=""):
         file = self.root / path

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from picluster.core.conditions.reasons import Code
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.service_notes import format_start_check
+from picluster.core.unit_steps import describe_interrupted_restore
 
 BACKUP_RECORDS_PATH = "/var/lib/picluster/backups.json"
 """The file in which this node records the backups and rehearsals of each service."""
@@ -28,7 +29,7 @@ def format_restore_conditions(service: str, paths: Iterable[str], *, is_last: bo
     removes the note of an earlier refusal if it passes.
     """
     if markers := [f"{path}/{RESTORING_MARKER}" for path in paths]:
-        message = f"its restore was interrupted. Run: picluster restore {service}"
+        message = describe_interrupted_restore(service)
         yield f"ExecCondition=+{format_start_check(service, markers, Code.RESTORE_UNFINISHED, message, is_last=is_last)}"
 
 

@@ -25,12 +25,8 @@ IMAGE_FOLDERS = "_images"
 DATABASE_FOLDERS = "_databases"
 """The folder in an app's volume for the folders around databases that are mounted as single files."""
 SEEDS = "/var/lib/picluster/seeds"
-READ_ONLY_SEED = "picluster.read-only"
-"""A header of the archive of a `Seed`."""
 WORDS_FILE = "/run/secrets/picluster-words"
-SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
-"""Stands for a word of a command with a password. systemd takes it from the secret at `WORDS_FILE`, since every user of a
-node can read its inventory and its units."""
+"""The secret with the value of each `SECRET_WORD`."""
 COMMON_DEVICES = (
     *("", "console", "disk", "full", "fuse", "kmsg", "log", "mqueue", "net", "null", "ptmx", "pts", "random", "shm"),
     *("stderr", "stdout", "tty", "urandom", "zero"),

@@ -87,13 +87,11 @@ def fetch_start_times(
     if service.container is None or service.container.oneshot:
         program_ns = main_commands[0].began_ns if main_commands else None
     elif post_commands:
-        program_ns = post_commands[0].began_ns  # it waits until the program is `ready`
+        program_ns = post_commands[0].began_ns  # in a unit of 0.8.0 or earlier, it waits until the program is `ready`
+    elif service.container.ready:
+        program_ns = send(shell, GetContainerStartTime(service.unit))
     else:
-        program_ns = (
-            active_ns if main_commands or not service.container.ready else None
-        )  # conmon reports that the container runs
-    # The program that opens a volume, and its kind of command, differ between releases; its arguments do not.
-    openings = {("open", volume.name, service.name) for volume in service.volumes}
+        program_ns = active_ns  # conmon reports that the container runs
     others_ns = [send(shell, GetUnitTimes(other.unit))[1] for other in dependencies]
     return replace(
         start,
@@ -102,10 +100,18 @@ def fetch_start_times(
         volumes=tuple(
             (command.began_ns, command.ended_ns)
             for command in conditions + pre_commands
-            if command.words[-3:] in openings and command.ended_ns
+            if _opens_volume(command, service) and command.ended_ns
         ),
         program_ns=program_ns,
         active_ns=active_ns,
+    )
+
+
+def _opens_volume(command: _UnitCommand, service: Service) -> bool:
+    """Until 0.8.0, each volume had a command. Its program differs between those releases, but its arguments do not."""
+    return any(
+        f"volume={volume.name}" in command.words or command.words[-3:] == ("open", volume.name, service.name)
+        for volume in service.volumes
     )
 
 
@@ -160,6 +166,22 @@ class GetUnitTimes(CommandRequest[tuple[int | None, int | None]]):
             if not reply.code and began_ns and properties["ActiveState"] in ("activating", "active", "reloading"):
                 return began_ns, active_ns if active_ns >= began_ns else None
         return None, None
+
+
+class GetContainerStartTime(CommandRequest[int | None]):
+    """Ask when conmon became a unit's main process. The answer is None while that is still the runtime."""
+
+    timeout_s = ANSWER_S
+    unit: str
+
+    def command(self) -> str:
+        unit = shlex.quote(self.unit)
+        name = f'cat "/proc/$(systemctl show --value --property=MainPID {unit})/comm"'
+        return f"{name} && systemctl show --value --property=ExecMainStartTimestampMonotonic {unit}"
+
+    def read(self, reply: Reply) -> int | None:
+        name, time_us, *_ = (*reply.lines, "", "")
+        return int(time_us) * NS_PER_US if name == "conmon" and time_us.isdecimal() else None
 
 
 class GetUnitCommands(CommandRequest[list[list[_UnitCommand]]]):

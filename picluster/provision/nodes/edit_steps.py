@@ -10,12 +10,11 @@ from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import Node
 from picluster.core.model.service_notes import format_start_check, restore_marker_path
 from picluster.core.model.services import Service
-from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
 from picluster.errors import ProvisionError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import RemoteRequest
-from picluster.provision.software.unit_files import read_unit_files
+from picluster.provision.software.unit_files import read_runtime_programs
 
 
 class EditStep(RemoteRequest[None]):
@@ -49,7 +48,7 @@ class AwaitRestores(EditStep):
             "step": self.step,
             "who": self.who,
             "hold": {service.name: (service.unit, _build_drop_in(service.name)) for service in self.held},
-            "programs": {SCRIPT: read_unit_files()[SCRIPT_NAME]} if self.held else {},
+            "programs": dict(read_runtime_programs()) if self.held else {},
             "release": [service.name for service in self.released],
         }
 

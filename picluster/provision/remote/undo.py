@@ -29,7 +29,7 @@ from picluster.provision.remote.steps.restore import restore_path
 from picluster.provision.remote.steps.units import reload_units, restore_unit
 
 AGENT = "picluster.service"
-STEP_SCRIPT = "/usr/local/libexec/picluster-step"
+RUNTIME_PROGRAMS = ("/usr/local/libexec/picluster-step", "/usr/local/libexec/picluster-runtime")
 """Units call it until they are restored. After an upgrade it is newer than they are, so it goes last, with its folders."""
 
 
@@ -65,7 +65,11 @@ def _plan_undo(context: StepContext) -> list[tuple[str, Callable[[], bool]]]:
     services = [entry for entry in reversed(entries) if entry["kind"] == "unit" and not entry["there"]]
     services.sort(key=lambda entry: entry["name"] != AGENT)
     other_entries = [entry for entry in reversed(entries) if entry not in services]
-    other_entries.sort(key=lambda entry: entry["kind"] == "path" and f"{STEP_SCRIPT}/".startswith(f"{entry['name']}/"))
+    other_entries.sort(
+        key=lambda entry: (
+            entry["kind"] == "path" and any(f"{path}/".startswith(f"{entry['name']}/") for path in RUNTIME_PROGRAMS)
+        )
+    )
     steps = [_plan_entry_undo(context, entry) for entry in services]
     for kind, group in groupby(other_entries, lambda entry: str(entry["kind"])):
         if kind == "package":

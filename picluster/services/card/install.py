@@ -8,17 +8,15 @@ from picluster.agent.install.companion import PART, UNITS
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import IMAGES
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.unit_steps import UnitStep, format_step
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
-from picluster.provision.resources import Resource, TextFile, build_managed_file
+from picluster.provision.resources import AbsentFile, Resource, TextFile
 from picluster.provision.restarts import Effect, Service
-from picluster.services.card.places import DROP_IN, LIBRARIES, UNIT
+from picluster.services.card.places import FORMER_DROP_IN, LIBRARIES, UNIT
 
 TRIGGER = UNIT.replace(".service", ".path")
-DROP_IN_TEXT = f"[Service]\nExecStopPost=-{format_step(UnitStep.MAKE_ROOM)} %n\n"
 VERIFIER = "picluster-verify.service"
 VERIFIER_TIMER = "picluster-verify.timer"
 
@@ -58,14 +56,14 @@ def list_verification(context: NodeContext, damage: DamagedCard) -> Iterator[Eff
 
 
 def build_card_resources(context: NodeContext) -> Iterator[Resource]:
-    """Yield the systemd units and the drop-in that verify the card and free space on it, if the inventory has services.
+    """Yield the systemd units that verify the card and free space on it, if the inventory has services.
 
     They stay when the last service leaves: its container still has to stop, and its data may fill the card.
     """
     if not context.inventory.services:
         return
     unit, trigger = (TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TRIGGER))
-    yield from (unit, trigger, build_managed_file(PART, DROP_IN, DROP_IN_TEXT), Service(PART, TRIGGER, (trigger,)))
+    yield from (unit, trigger, AbsentFile(PART, FORMER_DROP_IN), Service(PART, TRIGGER, (trigger,)))
     unit, timer = (
         TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (VERIFIER, VERIFIER_TIMER)
     )

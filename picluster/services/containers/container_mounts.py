@@ -14,10 +14,7 @@ from dataclasses import replace
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
-
-PINS = "/run/picluster-mounts"
-INSIDE = "/./"
-"""The separator that tells the step `start` where a volume ends. No symbolic link is followed in the path behind it."""
+from picluster.services.containers.places import INSIDE, PINS
 
 
 @frozen_dataclass
@@ -104,25 +101,25 @@ def _find_database_logs(
                 yield source, MountSource(volume.path, files + mount.target)
 
 
-def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[str]:
-    """Yield the arguments that make the step `start` open the layer, adopt earlier data, and fill, renew, create and pin
+def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[tuple[str, ...]]:
+    """Yield the preparations by which the runtime opens the layer, adopts earlier data, and fills, renews, creates and pins
     the mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with
     `like_docker`."""
     if layer := service.layer:
-        yield from ("layer", str(_split_source(layer.path, [volume.path for volume in service.volumes])), layer.settings)
+        yield "layer", str(_split_source(layer.path, [volume.path for volume in service.volumes])), layer.settings
     elif service.container and service.container.like_docker:
-        yield from ("layer", "", "")
+        yield "layer", "", ""
     for source, target in mounts.filled:
         if service.container and service.container.like_docker and target in declared:
             for earlier in _list_earlier_sources(service, source, target):
-                yield from ("adopt", str(source), str(earlier))
+                yield "adopt", str(source), str(earlier)
     for source, target in mounts.filled:
         is_database_folder = is_within(source.inner, DATABASE_FOLDERS) and source.inner.count("/") == 2
-        yield from ("renew", str(source), target, "") if is_database_folder else ("fill", str(source), target)
+        yield "renew" if is_database_folder else "fill", str(source), target
     for source in mounts.parts:
-        yield from ("create", str(source))
+        yield "create", str(source)
     for number, source in enumerate(mounts.pinned, 1):
-        yield from ("pin", str(source), str(number))
+        yield "pin", str(source), str(number)
 
 
 def _list_earlier_sources(service: Service, source: MountSource, target: str) -> Iterator[MountSource]:

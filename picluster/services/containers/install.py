@@ -12,7 +12,7 @@ from functools import lru_cache
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import IMAGES, WORDS_FILE, Container, container_unit_name, health_file, list_mount_units
 from picluster.core.model.services import STOP_S, RunMode, Service
-from picluster.core.unit_steps import UnitStep, format_step
+from picluster.core.unit_steps import format_runtime_command
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeImage
@@ -22,8 +22,9 @@ from picluster.provision.restarts import Effect
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import list_preparations, plan_container_mounts
 from picluster.services.containers.inventory import IMAGE_CHECK
-from picluster.services.containers.limits import build_limit_settings
+from picluster.services.containers.limits import build_limit_settings, compute_cpu_percent
 from picluster.services.containers.podman_command import build_podman_command
+from picluster.services.containers.unit_settings import UnitSettings, format_settings_lines
 from picluster.services.firewall.containers import get_door_address, list_private_ports
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
@@ -174,13 +175,7 @@ def build_unit(
     Its image declares volumes at the paths `declared`, and has the health check `health`. `log` is a file that takes the
     output in place of the service's log.
     """
-    mounts = plan_container_mounts(service, container, declared)
-    preparations = list_preparations(service, mounts, declared)
-    podman_command = build_podman_command(service, container, image_id, mounts.bound, log)
-    start_step = UnitStep.RUN_ONCE if container.oneshot else UnitStep.START
     docker_settings = docker_defaults.list_docker_unit_settings(container) if container.like_docker else ()
-    ready_command = health if container.ready == IMAGE_CHECK else container.ready
-    log_paths = [str(path) for pair in mounts.database_logs for path in pair]
     runs_everywhere = service.run is RunMode.EVERYWHERE
     relations = (
         f"Description={service.name} ({container.image})",
@@ -204,12 +199,11 @@ def build_unit(
         "NotifyAccess=all",
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
         *(f"EnvironmentFile={mount.source}" for mount in container.mounts if mount.target == WORDS_FILE),
-        *_build_pre_start_lines(service, container),
-        f"ExecStart={format_step(start_step, service.name, image_id, container.user, *preparations, '--', *podman_command)}",
-        *([f"ExecStartPost={format_step(UnitStep.AWAIT_READY, service.start_s, *ready_command)}"] if ready_command else []),
-        *_build_health_lines(service, health if container.health == IMAGE_CHECK else container.health),
-        *_build_stop_lines(service, container),
-        *([f"ExecStopPost=-{format_step(UnitStep.APPLY_LOG, *log_paths)}"] if log_paths else []),
+        f"ExecStart={format_runtime_command('start', service.name)}",
+        f"ExecStop={format_runtime_command('stop', service.name)}",
+        f"ExecStopPost=-{format_runtime_command('clean-up', service.name)}",
+        *format_settings_lines(_build_runtime_settings(service, container, image_id, declared, health, log)),
+        f"Restart={'no' if container.oneshot or service.restart else 'always'}",
         f"TimeoutStartSec={format_start_timeout(service)}",
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={SIGNAL_EXIT_CODES}",
@@ -226,34 +220,37 @@ def format_start_timeout(service: Service) -> str:
     return "infinity" if service.container and service.container.like_docker else str(service.start_s)
 
 
-def _build_pre_start_lines(service: Service, container: Container) -> Iterator[str]:
-    """Yield the unit's `ExecStartPre` lines, which check shares, prepare the firewall and ports, and unpack initial
-    data."""
-    if container.shares:
-        yield f"ExecStartPre={format_step(UnitStep.CHECK_SHARES, *container.shares)}"
-    if not container.uses_host_network:
-        yield f"ExecStartPre=-{format_step(UnitStep.PREPARE_FIREWALL)}"
-    for port in service.ports:
-        if port.at and str(port) in DOOR_PORTS:
-            yield f"ExecStartPre=-{format_step(UnitStep.AWAIT_PORT, port.number)}"
-    if endpoints := [f"{address}:{number}" for address, number in list_private_ports(service)]:
-        yield f"ExecStartPre={format_step(UnitStep.RESERVE_PORTS, service.name, get_door_address(service), *endpoints)}"
+def _build_runtime_settings(
+    service: Service, container: Container, image_id: str, declared: Sequence[str], image_check: Sequence[str], log: str
+) -> UnitSettings:
+    mounts = plan_container_mounts(service, container, declared)
+    private_ports = [f"{address}:{number}" for address, number in list_private_ports(service)]
     folders = {volume.name: volume.path for volume in service.volumes}
-    for seed in service.seeds:
-        yield f"ExecStartPre={format_step(UnitStep.PLANT_SEED, service.name, folders[seed.volume], seed.path, seed.archive)}"
-
-
-def _build_stop_lines(service: Service, container: Container) -> Iterator[str]:
-    """Yield the unit's lines that stop the container, clean up after it, and say whether systemd restarts it."""
-    stop_s = DOCKER_STOP_S if container.like_docker and service.stop_s == STOP_S else max(1, service.stop_s - STOPPING_S)
-    note = ("note-end",) if service.restart else ()
-    yield f"ExecStop={format_step(UnitStep.STOP, service.name, stop_s)}"
-    yield f"ExecStopPost=-{format_step(UnitStep.CLEAN_UP, service.name, *note)}"
-    yield f"Restart={'no' if container.oneshot or service.restart else 'always'}"
-
-
-def _build_health_lines(service: Service, command: Sequence[str]) -> Iterator[str]:
-    """Yield the unit's `ExecStartPost` line that runs the container's health command regularly, if it has one."""
-    if service.check and service.container and service.container.health:
-        times = (service.check.every_s, service.check.timeout_s)
-        yield f"ExecStartPost={format_step(UnitStep.WATCH_HEALTH, health_file(service.name), *times, *command)}"
+    has_usual_stop = container.like_docker and service.stop_s == STOP_S
+    settings = UnitSettings(
+        image=image_id,
+        podman=build_podman_command(service, container, image_id, mounts.bound, log),
+        start_s=service.start_s,
+        stop_s=DOCKER_STOP_S if has_usual_stop else max(1, service.stop_s - STOPPING_S),
+        user=container.user,
+        is_oneshot=container.oneshot,
+        notes_end=bool(service.restart),
+        shares=container.shares,
+        needs_firewall=not container.uses_host_network,
+        awaited_ports=[port.number for port in service.ports if port.at and str(port) in DOOR_PORTS],
+        proxy_address=get_door_address(service) if private_ports else "",
+        private_ports=private_ports,
+        seeds=[(folders[seed.volume], seed.path, seed.archive) for seed in service.seeds],
+        preparations=list(list_preparations(service, mounts, declared)),
+        ready=image_check if container.ready == IMAGE_CHECK else container.ready,
+        cpu_percent=0 if container.oneshot else compute_cpu_percent(container.limits),
+        database_logs=[(str(database), str(log_path)) for database, log_path in mounts.database_logs],
+    )
+    if not (service.check and service.container and service.container.health):
+        return settings
+    return settings._replace(
+        health_file=health_file(service.name),
+        health=image_check if container.health == IMAGE_CHECK else container.health,
+        health_every_s=service.check.every_s,
+        health_timeout_s=service.check.timeout_s,
+    )

@@ -67,11 +67,16 @@ def _require_match(pattern: str, text: str) -> str:
     return text
 
 
+def compute_cpu_percent(limits: Limits) -> int:
+    """Return the limit on processor time as systemd's CPUQuota, or 0 if there is none."""
+    return max(1, round(100 * limits.cpus)) if limits.cpus else 0
+
+
 def build_limit_settings(limits: Limits, *, is_oneshot: bool = False) -> Iterator[str]:
     """Yield the settings of a systemd unit that enforce these limits on memory, processors and processes.
 
     As with Docker, a lack of memory kills only the largest process. The limit on processor time would slow Podman down too,
-    so it is set after the start, and `picluster-step` lifts it before the stop. A oneshot works only within its start.
+    so the runtime sets it after the start, and lifts it before the stop. A oneshot works only within its start.
     """
     if limits.memory_mb:
         yield f"MemoryMax={limits.memory_mb + PODMAN_MB}M"
@@ -79,9 +84,8 @@ def build_limit_settings(limits: Limits, *, is_oneshot: bool = False) -> Iterato
             total_mb = limits.memory_and_swap_mb or 2 * limits.memory_mb
             yield f"MemorySwapMax={max(0, total_mb - limits.memory_mb)}M"
         yield "OOMPolicy=continue"
-    if limits.cpus:
-        quota = f"CPUQuota={max(1, round(100 * limits.cpus))}%"
-        yield quota if is_oneshot else f"ExecStartPost=-systemctl set-property --runtime %n {quota}%"
+    if limits.cpus and is_oneshot:
+        yield f"CPUQuota={compute_cpu_percent(limits)}%"
     if limits.cpu_shares:
         yield f"CPUWeight={min(10_000, max(1, round(100 * limits.cpu_shares / 1_024)))}"
     if limits.cpu_set:

@@ -1,4 +1,4 @@
-"""What a container and its node need for its name server, which the step `network-hook` of `picluster-step` starts."""
+"""What a container and its node need for its name server, which the runtime's hook starts."""
 
 from __future__ import annotations
 
@@ -7,19 +7,15 @@ from dataclasses import replace
 
 from picluster.core.model.containers import Container
 from picluster.core.model.services import Service
+from picluster.services.containers.places import CONTAINERS as CONTAINERS  # noqa: PLC0414
+from picluster.services.containers.places import GATEWAY as GATEWAY  # noqa: PLC0414
+from picluster.services.containers.places import HOOKS as HOOKS  # noqa: PLC0414
+from picluster.services.containers.places import INTERNAL as INTERNAL  # noqa: PLC0414
+from picluster.services.containers.places import NAME_SERVER, NAMES, UPSTREAM
 
-ADDRESS = "127.0.0.11"
-"""The address that Docker's name server has, which many configurations of nginx name."""
-GATEWAY = "10.88.0.1"
-"""The node, seen from a container in Podman's default network. Podman 4.3, of Debian 12, does not know `host-gateway`."""
-CONTAINERS = "10.88.0.0/16"
+ADDRESS = NAME_SERVER
 DNSMASQ = "dnsmasq-base"
-HOOKS = "/usr/local/share/picluster-hooks"
 HOOK = f"{HOOKS}/names.json"
-# The hook reads these annotations, since Podman 5 fills a container's /etc/hosts and resolv.conf only after the hooks.
-NAMES = "picluster.names"
-UPSTREAM = "picluster.upstream"
-INTERNAL = "picluster.internal"
 HOST = re.compile(r"\w[\w-]{0,62}(?:\.[\w-]{1,63})*\.?:[0-9.]+", re.ASCII)
 """dnsmasq does not start with a longer label, so such a name is only in /etc/hosts."""
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from picluster.core.model.containers import SECRET_WORD, Container, PodmanOption
+from picluster.core.model.containers import Container, PodmanOption
+from picluster.core.unit_steps import SECRET_WORD
 from picluster.inventory.value_reader import find_closest_match, quote_value
 from picluster.services.containers.option_names import KNOWN_OPTIONS
 

@@ -17,7 +17,6 @@ from operator import attrgetter
 from typing import Any
 
 from picluster.core.model.containers import (
-    SECRET_WORD,
     Container,
     Device,
     Host,
@@ -31,8 +30,8 @@ from picluster.core.model.containers import (
     Ulimit,
     UnmanagedMount,
 )
+from picluster.core.unit_steps import SECRET_WORD
 from picluster.services.containers import limits
-from picluster.services.containers.name_server import INTERNAL
 from picluster.services.containers.option_names import (
     ALIASES,
     IMPLIED_ADDRESS,
@@ -41,6 +40,7 @@ from picluster.services.containers.option_names import (
     LINKS,
     SWITCHES,
 )
+from picluster.services.containers.places import INTERNAL
 
 PORTS = re.compile(
     r"(?:(?:(?:\[(?P<ipv6>[0-9a-fA-F.]*:[0-9a-fA-F:.]*)\]|(?P<ipv4>[0-9.]+)):)?(?P<outer>[0-9-]*):)?"

@@ -49,6 +49,7 @@ from picluster.services.install.node_services import (
     list_modules,
     list_seed_pieces,
 )
+from picluster.services.install.runtime import format_network_hook, list_runtime_resources
 from picluster.services.install.service_resources import (
     DropIn,
     EverywhereUnit,
@@ -68,7 +69,6 @@ from picluster.services.install.service_resources import (
     unit_entry,
 )
 from picluster.services.install.slurm_limits import is_unavailable
-from picluster.services.install.step_script import format_network_hook, list_script_resources
 from picluster.services.install.time_zone import list_time_zone_restarts
 from picluster.services.install.timers import list_timer_entries, list_timer_resources
 from picluster.services.links.install import list_link_modules, list_link_resources
@@ -110,19 +110,19 @@ def list_needed_modules(inventory: Inventory, node: Node) -> tuple[str, ...]:
 
 
 def list_start_conditions(context: NodeContext) -> Iterator[Resource]:
-    """Yield the drop-ins that keep services from starting without their lease or data, and the script that they call.
+    """Yield the drop-ins that keep services from starting without their lease or data, and the runtime that they call.
 
     The inventory's files for other units of the services' packages are included. All must exist before the packages are
     installed, which start all of their units.
     """
     services = NodeServices(context)
-    yield from list_script_resources(context, has_services=bool(services.runnable))
+    yield from list_runtime_resources(context, has_services=bool(services.runnable))
     for service in services.runnable:
-        if _is_like_docker(service):
-            text = format_updates_drop_in().encode()
-            yield StartCondition(PART, lasting_hook_path(service.unit), text, unit=service.unit)
         if service.run is RunMode.ONCE:
             yield _build_lease_drop_in(services, service)
+        if _is_like_docker(service):
+            text = format_updates_drop_in(service, has_folders=bool(services.list_folders(service))).encode()
+            yield StartCondition(PART, lasting_hook_path(service.unit), text, unit=service.unit)
         if _is_started_by_systemd(service):
             text = format_orders_drop_in(service).encode()
             yield StartCondition(PART, orders_drop_in_path(service.unit), text, unit=service.unit)

@@ -1,4 +1,4 @@
-"""Packs the owner's files with which folders of volumes begin. `picluster.services.system.seeds` unpacks them."""
+"""Packs the owner's files with which folders of volumes begin. `picluster.runtime.system.mounts.seeds` unpacks them."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.measures import MEGABYTE
-from picluster.core.model.containers import READ_ONLY_SEED
 from picluster.core.portable.node_files import is_executable
 from picluster.errors import PiclusterError
+from picluster.services.containers.places import READ_ONLY_SEED
 
 # A folder above these limits is taken for data. Each version of an app has its seeds, also in the record of its update.
 MOST_FILES = 2_000

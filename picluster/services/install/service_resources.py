@@ -15,10 +15,10 @@ from dataclasses import replace
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model import services as model
-from picluster.core.model.backup import REFILLING_MARKER, format_restore_conditions
+from picluster.core.model.backup import REFILLING_MARKER, RESTORING_MARKER, format_restore_conditions
 from picluster.core.model.containers import Volume, service_of_unit
 from picluster.core.model.service_notes import format_start_check
-from picluster.core.unit_steps import UnitStep, format_step
+from picluster.core.unit_steps import UnitStep, format_runtime_command, format_step
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, UnitFact
 from picluster.provision.plan import Change
@@ -36,29 +36,36 @@ def format_lease_drop_in(service: model.Service, *, has_folders: bool = False) -
     """Return the text of the systemd drop-in that lets a service start only with its lease, and opens and closes its
     volumes.
 
-    Volumes are opened by start conditions, since a drop-in's ExecStartPre runs after those of the unit, which may need the
-    data. A refusal then skips the start. The commands run as root, outside the service's sandbox (the plus sign, man 5
-    systemd.service): otherwise a service without access to /run could never start. `has_folders` says that the service has
-    uncopied volumes on this node, so the check for an unfinished restore is not marked as the last one, and does not remove
-    the note of a refused start.
+    The start condition opens the volumes, since a drop-in's ExecStartPre runs after those of the unit, which may need the
+    data. A refusal then skips the start, which no part of ExecStart could do. The commands run as root, outside the
+    service's sandbox (the plus sign, man 5 systemd.service): otherwise a service without access to /run could never start.
+    `has_folders` says that the service has uncopied volumes on this node, whose check follows.
     """
     copied_volumes = [volume.name for volume in service.volumes if volume.is_copied]
     markers = [f"{volume.path}/{REFILLING_MARKER}" for volume in service.volumes if volume.mirrored]
     refill_check = format_start_check(service.name, markers, Code.REFILL_UNFINISHED, str(Reason(Code.REFILL_UNFINISHED)))
+    conditions = (
+        *(f"volume={volume}" for volume in copied_volumes),
+        *(f"restoring={volume.path}/{RESTORING_MARKER}" for volume in service.volumes),
+        *(["checks=more"] if markers or has_folders else []),
+        *([f"update={service.unit}"] if _admission_prepares_updates(service, has_folders=has_folders) else []),
+    )
     lines = (
         "[Service]",
-        f"ExecCondition=+{format_step(UnitStep.CHECK_PERMIT, service.name)}",
+        f"ExecCondition=+{format_runtime_command('admit', service.name, *conditions)}",
         f"Slice={model.slice_of(service.name)}",
         f"TimeoutStartSec={format_start_timeout(service)}",
         f"TimeoutStopSec={service.stop_s}",
-        *(f"ExecCondition=+{format_step(UnitStep.OPEN, volume, service.name)}" for volume in copied_volumes),
-        *format_restore_conditions(
-            service.name, (volume.path for volume in service.volumes), is_last=not (markers or has_folders)
-        ),
         *([f"ExecStartPre=+{refill_check}"] if markers else []),
-        *(f"ExecStopPost=+{format_step(UnitStep.CLOSE, volume, service.name)}" for volume in copied_volumes),
+        *([f"ExecStopPost=+{format_runtime_command('release', service.name, *copied_volumes)}"] if copied_volumes else []),
     )
     return HEADING + "".join(f"{line}\n" for line in lines)
+
+
+def _admission_prepares_updates(service: model.Service, *, has_folders: bool) -> bool:
+    """That saves a start of the runtime. But an update is prepared last, so not if the check of folders follows."""
+    is_app = service.container is not None and service.container.like_docker
+    return is_app and service.run is model.RunMode.ONCE and not has_folders
 
 
 def format_folders_drop_in(service: model.Service, folders: Sequence[Volume]) -> str:
@@ -98,11 +105,13 @@ def boot_drop_in_path(unit: str) -> str:
     return f"/etc/systemd/system/multi-user.target.d/picluster-{unit}.conf"
 
 
-def format_updates_drop_in() -> str:
-    """Return the text of the drop-in that prepares a pending update before each start.
+def format_updates_drop_in(service: model.Service, *, has_folders: bool = False) -> str:
+    """Return the text of the drop-in which says that each start of an app's container prepares a pending update.
 
     It stays between updates, so that an update needs no reload of systemd to add and remove it.
     """
+    if _admission_prepares_updates(service, has_folders=has_folders):
+        return f"{HEADING}# The start condition in picluster.conf prepares updates.\n"
     return f"{HEADING}[Service]\nExecCondition=+{format_step(UnitStep.PREPARE_UPDATE)} %n\n"
 
 

@@ -1,4 +1,5 @@
 """A container's writable layer: all that it writes outside its mounts. It is kept in a volume of its app.
 
-`picluster-step` mounts the layer, and replaces it when Compose would recreate the container. `places` describes its files.
+`picluster.runtime` mounts the layer, and replaces it when Compose would recreate the container.
+`places` describes its files.
 """

@@ -16,7 +16,7 @@ REPLACED_PREFIX = "old-"
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
 TEMPORARY_PATHS = ("/tmp", "/run", "/var/tmp", "/var/run")  # noqa: S108  these are paths in containers
-"""These are in no layer. `picluster-step` has the same list."""
+"""These are in no layer."""
 DISPOSABLE = "/var/lib/picluster/disposable"
 """For each container, further directories that are left out of its layer: one pattern on each line."""
 SET_ASIDE = "/var/lib/containers/picluster-layers"

@@ -2,5 +2,5 @@
 
 peers     which names a container knows, and which old addresses are translated for it
 calls     which apps use these, and so belong together
-install   the file from which `picluster-links` sets this up on a node
+install   the file from which the runtime sets this up on a node
 """

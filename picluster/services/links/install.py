@@ -1,6 +1,6 @@
 """Installs the links of a node's containers. They are in no unit and no version, so a change of them restarts nothing.
 
-The script `picluster/services/systemd/picluster-links` applies them, and describes their file.
+The runtime applies them. `picluster.runtime.rules.links` describes their file.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect
 from picluster.services.containers.name_server import HOST, has_name_server
+from picluster.services.containers.places import LINKS
 from picluster.services.links.packet_rules import list_service_rules, select_redirected_ports
 from picluster.services.links.peers import (
     MovedPort,
@@ -30,7 +31,6 @@ from picluster.services.links.peers import (
 PART = "services"
 SCRIPT_NAME = "picluster-links"
 SCRIPT = f"/usr/local/libexec/{SCRIPT_NAME}"
-LINKS = "/var/lib/picluster/links"
 
 
 @frozen_dataclass

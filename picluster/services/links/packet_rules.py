@@ -1,4 +1,4 @@
-"""The rules that links between apps need on the node. The script `picluster-links` writes those inside containers."""
+"""The rules that links between apps need on the node. The runtime writes those inside containers."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The logs of containers: a file for each, which conmon writes and `picluster-step` keeps within its allowance."""
+"""The logs of containers: a file for each, which conmon writes and the runtime keeps within its allowance."""

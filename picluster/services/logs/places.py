@@ -1,4 +1,4 @@
-"""Where a node keeps the logs of containers. `picluster-step` has the same values."""
+"""Where a node keeps the logs of containers."""
 
 LOGS = "/var/lib/picluster-logs"
 """The folder of the logs. It is not below /var/log, which many owners of Pis keep in a little memory."""

@@ -14,7 +14,7 @@ LINES = 8
 MANAGERS = ("systemd", "podman")
 """The programs that write to the journal of a unit besides the unit's own."""
 STARTERS = (" picluster-step", " picluster-start-")
-"""The script that starts a container, and that of 0.5.0. It reports its own end if the container has ended first."""
+"""The shell scripts that started a container until 0.8.0. Each reports its own end if the container has ended first."""
 COPY_LOGS = "/run/picluster-rehearsal/logs"
 """The folder in memory for the logs of rehearsals. In the app's log, their lines would wear the card, and pass for those of
 the app."""

@@ -9,7 +9,7 @@ from pathlib import Path, PurePosixPath
 
 from picluster.core.model.containers import list_mount_units
 from picluster.core.system.mounts import MountTable
-from picluster.core.unit_steps import SCRIPT_NAME, UnitStep
+from picluster.core.unit_steps import UnitStep
 
 HIDDEN = ("/home/", "/root/")
 """The folders that are hidden from the executor, which therefore cannot tell whether a path there is a link."""
@@ -22,8 +22,8 @@ def list_shares_in_check(list_pids: Callable[[str], Iterable[int]], service: str
     for pid in list_pids(service):
         with suppress(OSError):  # it has ended
             words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
-            if words[2:3] == [UnitStep.CHECK_SHARES] and words[1].endswith(SCRIPT_NAME):
-                return tuple(words[3:])
+            if words[3:5] == ["step", UnitStep.CHECK_SHARES]:  # after Python, its options and the runtime
+                return tuple(words[5:])
     return ()
 
 

@@ -13,8 +13,8 @@ import pytest
 from picluster.apps.moves.commands.replaced_folders import describe_replaced_files
 from picluster.apps.moves.commands.transfer import plan_copies
 from picluster.inventory.files import read_inventory
+from picluster.runtime.system.mounts.seeds import apply_seed
 from picluster.services.install.seed_archives import MOST_PACKED_BYTES, NOT_BROUGHT, pack_seed_archive
-from picluster.services.system.seeds import apply_seed
 from tests import patience
 from tests.apps.moves.test_docker_settings import OldMachine
 

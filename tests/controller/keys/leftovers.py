@@ -14,10 +14,9 @@ LEFTOVERS = {
     ],
     "the units that clean up after services stay: logs, a full card": [
         r"(file /etc/systemd/system/|enabled |running )picluster-(logs|card|verify)\.(service|timer|path)",
-        r"file /etc/systemd/system/container-.service.d/picluster.card.conf",
     ],
     "what the units of containers call stays, since they need it to stop, and after a rollback": [
-        r"file /usr/local/(libexec/picluster-(step|links)|share/picluster-(docker|hooks)/.*)",
+        r"file /usr/local/(libexec/picluster-(runtime|check-loop|step|links)|share/picluster-(docker|hooks)/.*)",
         r"file /var/lib/picluster/links",
     ],
     "time zone, locale and Wi-Fi country are left as they are when the inventory does not set them": [

@@ -55,7 +55,7 @@ notifier and the executor notice a new inventory by themselves."""
 INSTALLED_PATH = re.compile(
     r"/(?:etc/picluster|usr/local/\w+/picluster|var/lib/picluster/(?:mounts|seeds|timers)/)[\w./@-]*"
 )
-READING_SETTINGS = ("ExecStart", "Environment", "LoadCredential")
+READING_SETTINGS = ("ExecStart", "StandardInputText", "Environment", "LoadCredential")
 OPTIONAL_PATH = re.compile(r"/seeds/|picluster-hooks")
 LIVE_SETTINGS = re.compile(r"ExecCondition|ExecStop.*|ExecReload|Timeout.*|Description|WantedBy")
 """systemd applies these to a running unit when it reads its files."""
@@ -312,7 +312,7 @@ class ModelNode:
         return [word for name, value in self._list_settings(unit) if name == key for word in value.split()]
 
     def _runs_once(self, unit):
-        return "check-permit" in self._list_values(unit, "ExecCondition")
+        return "admit" in self._list_values(unit, "ExecCondition")
 
     def _change_unit(self, unit, enabled, state):
         self.unread.clear()
@@ -380,7 +380,7 @@ class ModelNode:
             self._require_program(package)
         if service := service_of_unit(unit):
             number = self.links.get(image_link_path(service), "none").rpartition("/")[2]
-            if number not in " ".join(self._list_values(unit, "ExecStart")):
+            if number not in " ".join(self._list_values(unit, "StandardInputText")):
                 raise Failure(f"{unit} does not have its image")
 
     def _find_files(self, path):

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from picluster.core.unit_steps import SCRIPT
+from picluster.core.unit_steps import RUNTIME
 from tests.machines.apps.test_rehearsed_takeovers import add, starts
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -40,6 +40,7 @@ volumes = ["folder:/data"]
 command = ["sh", "-c", "serve 8090; exec idle"]
 """
 NODES = ("pi1", "pi2")
+NEEDLESS_PROGRAMS = r'execve\("(/opt/picluster/|[^"]*/(perl|awk|sed|stat|mkdir|mountpoint|nsenter|unshare|systemd-notify)")'
 TIMED_JOBS = re.compile(r'(of_takeover|system\.care)"\]')
 """These units start by their own schedule."""
 
@@ -67,7 +68,7 @@ def list_invocations(stage, *units):
 
 @pytest.mark.needs("strace")
 @fresh(3, powered=False, prepared=True, most_s=600.0)
-def test_containers_restart_and_move_without_python(stage):
+def test_containers_restart_and_move_with_few_programs(stage):
     owner, registry = add(stage, wiki=COMPOSE)
     (stage.desk / "wiki/conf").mkdir()
     (stage.desk / "wiki/conf/letter").write_text("x")
@@ -81,9 +82,11 @@ def test_containers_restart_and_move_without_python(stage):
             for line in ("services restart lone", "services restart wiki", f"move wiki --to {successor}"):
                 owner.asks(line, 0)
             stage.until(lambda: starts(stage, 61) >= starts_before + 2, "the app has started twice", 120.0)
-        steps = set(re.findall(rf'\["{SCRIPT}", "([a-z-]+)"', "\n".join(executed)))
-        assert steps >= {"open", "close", "check-folders", "plant-seed", "network-hook", "await-ready", "watch-health"}
-        assert [line for line in executed if re.search(r'execve\("[^"]*(python|bin/picluster)', line)] == []
+        commands = set(re.findall(rf'\["{RUNTIME}", "([a-z-]+)"', "\n".join(executed)))
+        assert commands >= {"admit", "start", "hook", "stop", "clean-up", "release"}
+        assert [line for line in executed if re.search(NEEDLESS_PROGRAMS, line)] == []
+        holder = stage.pi(successor)
+        stage.until(lambda: RUNTIME not in holder.run("ps", "-e", "-o", "args"), "no Python stays with a container")
 
         for name in NODES:
             stage.pi(name).run("sysctl", "--ignore", "net.bridge.bridge-nf-call-iptables=1")
@@ -93,8 +96,8 @@ def test_containers_restart_and_move_without_python(stage):
         others = ("picluster-executor", "container-wiki-db", "container-lone")
         before = list_invocations(stage, *others)
         for name in NODES:
-            stage.pi(name).run("sed", "--in-place", "$a # an earlier version", SCRIPT)
+            stage.pi(name).run("sed", "--in-place", "$a # an earlier version", RUNTIME)
         (stage.desk / "wiki/compose.yml").write_text(COMPOSE.replace("green", "blue"))
         owner.asks("up --yes", 0)
-        assert "an earlier version" not in stage.pi(successor).run("tail", SCRIPT)
+        assert "an earlier version" not in stage.pi(successor).run("tail", RUNTIME)
         assert list_invocations(stage, *others) == before

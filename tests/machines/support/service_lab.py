@@ -16,12 +16,12 @@ import time
 import pytest
 
 from picluster.core.model.services import slice_of
-from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME, UnitStep, format_step
+from picluster.core.unit_steps import format_runtime_command
 from picluster.lab.booted import disk
 from picluster.lab.booted.hardware import DEFAULT_HARDWARE
 from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
 from picluster.lab.sample_service import Runs
-from picluster.provision.software.unit_files import read_unit_files
+from picluster.provision.software.unit_files import read_runtime_programs, read_unit_files
 from tests.machines.support.journals import excerpts
 from tests.machines.support.stage import MachineStage, refused
 from tests.own_network import outside
@@ -59,7 +59,7 @@ TimeoutStopSec=3s
 WantedBy=multi-user.target
 """
 DROP_IN = f"""[Service]
-ExecCondition={format_step(UnitStep.CHECK_PERMIT, "writer")}
+ExecCondition={format_runtime_command("admit", "writer")}
 Slice={slice_of("writer")}
 """
 EXECUTOR = "picluster-executor.service"
@@ -73,8 +73,9 @@ class ServicesWorld(MachineWorld):
         super()._write_shared_layer()
         units = self._shared / "etc/systemd/system"
         disk.write_readable_file(self._shared / "opt/writer.py", PROGRAM)
-        disk.write_readable_file(self._shared / SCRIPT[1:], read_unit_files()[SCRIPT_NAME])
-        (self._shared / SCRIPT[1:]).chmod(0o755)
+        for path, text in read_runtime_programs().items():
+            disk.write_readable_file(self._shared / path[1:], text)
+            (self._shared / path[1:]).chmod(0o755)
         disk.write_readable_file(units / "writer.service", UNIT)
         disk.write_readable_file(units / "writer.service.d/picluster.conf", DROP_IN)
         disk.write_readable_file(units / EXECUTOR, read_unit_files()[EXECUTOR])

@@ -72,7 +72,9 @@ DROP_INS = {
 def test_the_opening_of_a_volume_is_found_among_the_commands_that_a_release_installs(release):
     def runs(key):
         lines = [line.partition("=+")[2] for line in DROP_INS[release] if line.startswith(f"{key}=")]
-        return commands(*((line.split(), *((140, 390) if " open " in line else (110, 120))) for line in lines))
+        return commands(
+            *((line.split(), *((140, 390) if " open " in line or " admit " in line else (110, 120))) for line in lines)
+        )
 
     answer = {"unit/home_2eservice": [runs("ExecCondition"), runs("ExecStartPre"), MAIN, commands()]}
     assert asked(NOTES, **answer) == ServiceStartTimes(50, 90_000, None, 100_000, ((140_000, 390_000),), 450_000, 500_000)
@@ -85,6 +87,14 @@ def test_a_container_after_another_service():
 def test_a_container_runs_before_it_is_ready():
     waiting = {"unit/container_2dbox_2eservice": [*[commands()] * 3, commands((["/bin/sh"], 810, 890))]}
     assert asked(replace(BOX, container=replace(BOX.container, ready=("true",))), **waiting).program_ns == 810_000
+
+
+@pytest.mark.parametrize(("main_process", "program_ns"), [("conmon", 700_000), ("picluster-runti", None)])
+def test_a_container_runs_once_conmon_is_the_main_process_of_its_unit(main_process, program_ns):
+    box = replace(BOX, container=replace(BOX.container, ready=("true",)))
+    answers = {"MainPID": [main_process, "700"], **ANSWERS}
+    shell = Answering(program=lambda line, _root: (0, next(lines for word, lines in answers.items() if word in line)))
+    assert fetch_start_times(shell, box, (), "pi1", lambda: 0).program_ns == program_ns
 
 
 @pytest.mark.parametrize("lines", [None, ["x"], ["x"] * 4, ['{"data": [[1]]}'] * 4])

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.plan.node_planner import build_node_plan
-from picluster.core.unit_steps import SCRIPT
+from picluster.core.unit_steps import RUNTIME
 from picluster.inventory import load
 from picluster.provision.node_context import CONTROLLERS, NodeImage, SourceFile
 from picluster.provision.steps import Blob, DiscardDamage, LoadImage, MakeDirectory, RefreshUnit, RemoveImages, Write
@@ -16,6 +16,7 @@ from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import format_container_unit, image_link_path, image_marker_path
 from picluster.services.system.stored_images import find_paths_without_volume, read_tag_digest
 from picluster.services.updates.node_paths import release_path
+from tests.podman import settings_of
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
 
 IMAGE = "docker.io/library/notes:1"
@@ -68,8 +69,9 @@ def test_the_image_and_the_data_come_before_the_unit():
 
 def test_the_unit_runs_the_container_in_its_own_control_group():
     text = format_container_unit(SERVICE, SERVICE.container, READY.number)
-    assert words(text, "ExecStart")[:9] == [SCRIPT, "start", "notes", READY.number, "", "fill", "/srv/notes", "/data", "--"]
-    assert words(text, "ExecStart")[16:] == [
+    assert words(text, "ExecStart") == [RUNTIME, "start", "notes"]
+    assert settings_of(text).preparations == [["fill", "/srv/notes", "/data"]]
+    assert settings_of(text).podman[7:] == [
         "--cgroups=disabled",
         "--pull=never",
         "--log-driver=k8s-file",
@@ -160,9 +162,9 @@ def test_a_container_that_starts_at_boot_waits_for_the_network():
 def test_ready_can_be_the_health_check_of_the_image():
     configuration = b'{"config": {"Healthcheck": {"Test": ["CMD-SHELL", "pg_isready || exit 1"]}}}'
     plan = plan_with('ready = ["HEALTHCHECK"]', replace(READY, health=read_health_check(configuration)))
-    assert words(unit_in(plan), "ExecStartPost")[1:] == ["await-ready", "60", "/bin/sh", "-c", "pg_isready || exit 1"]
+    assert settings_of(unit_in(plan)).ready == ["/bin/sh", "-c", "pg_isready || exit 1"]
     plan = plan_with('ready = ["HEALTHCHECK"]')
-    assert "ExecStartPost" not in unit_in(plan)
+    assert not settings_of(unit_in(plan)).ready
     assert any("has no HEALTHCHECK" in note for note in plan.notes)
 
 
@@ -179,7 +181,6 @@ def test_changed_services_restart_in_the_order_of_their_start():
         ('["-m", "1g", "--memory-swap", "1g"]', {"MemoryMax=1056M", "MemorySwapMax=0M", "OOMPolicy=continue"}),
         ('["--memory=1g", "--memory-swap=-1"]', {"MemoryMax=1056M", "OOMPolicy=continue"}),
         ('["--cpu-shares=512", "--cpuset-cpus=0-1"]', {"CPUWeight=50", "AllowedCPUs=0-1"}),
-        ('["--cpus=1.5"]', {"ExecStartPost=-systemctl set-property --runtime %n CPUQuota=150%%"}),
         ('["--pids-limit=100"]', {"TasksMax=164"}),
         ('["--memory=0", "--pids-limit=-1", "--cpus=0"]', set()),
     ],
@@ -238,16 +239,22 @@ def test_on_a_full_card_a_container_can_only_be_removed(sections, is_refused):
     assert bool(steps(plan, RemoveImages)) is not is_refused
 
 
+def test_the_runtime_sets_the_limit_on_processor_time():
+    assert settings_of(unit_in(plan_with('options = ["--cpus=1.5"]'))).cpu_percent == 150
+
+
 def test_an_app_adopts_what_it_had_in_a_volume_of_its_image():
     container = replace(SERVICE.container, like_docker=True)
-    start = " ".join(
-        words(format_container_unit(replace(SERVICE, container=container), container, "id", ["/data/db"]), "ExecStart")
+    preparations = settings_of(
+        format_container_unit(replace(SERVICE, container=container), container, "id", ["/data/db"])
+    ).preparations
+    assert " adopt /srv/notes/./db /var/lib/picluster-containers/notes/./data/db fill /srv/notes /data " in " ".join(
+        map(" ".join, preparations)
     )
-    assert " adopt /srv/notes/./db /var/lib/picluster-containers/notes/./data/db fill /srv/notes /data " in start
 
 
 def test_a_port_for_the_front_door_is_closed_to_others_before_the_container_starts():
     container = replace(SERVICE.container, door="192.0.2.9", door_ports=(80,))
     unit = format_container_unit(replace(SERVICE, container=container), container, READY.number)
-    [line] = [line for line in unit.splitlines() if "reserve-ports" in line]
-    assert words(line, "ExecStartPre")[2:] == ["notes", "192.0.2.9", f"{SERVICE.ports[0].at}:80"]
+    assert settings_of(unit).proxy_address == "192.0.2.9"
+    assert settings_of(unit).private_ports == [f"{SERVICE.ports[0].at}:80"]

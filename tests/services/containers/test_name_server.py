@@ -13,8 +13,8 @@ from picluster.core.model.containers import Container
 from picluster.services.containers.name_server import HOOKS, add_name_server
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import format_podman_options
-from picluster.services.install.step_script import format_network_hook
-from tests.podman import own_podman, unit_of, words
+from picluster.services.install.runtime import format_network_hook
+from tests.podman import own_podman, settings_of, unit_of
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
 REAL = pytest.mark.needs(
@@ -26,7 +26,7 @@ UPSTREAM = "dnsmasq --conf-file=/dev/null --no-resolv --pid-file --host-record=f
 
 @pytest.mark.parametrize(("keys", "has_it"), [('app = "app"', True), ("", False), ('app = "app"\nnetwork = "host"', False)])
 def test_only_apps_with_a_network_of_their_own_have_it(keys, has_it):
-    assert (f"--hooks-dir={HOOKS}" in words(unit_of(APP + keys, "id"), "ExecStart")) is has_it
+    assert (f"--hooks-dir={HOOKS}" in settings_of(unit_of(APP + keys, "id")).podman) is has_it
 
 
 @contextmanager

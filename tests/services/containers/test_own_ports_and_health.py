@@ -13,7 +13,7 @@ from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.loader import list_inventory_warnings
 from tests.apps.compose.folder import HOME
-from tests.podman import ONE_HIERARCHY, own_podman, unit_of, words
+from tests.podman import ONE_HIERARCHY, input_of, own_podman, settings_of, unit_of, words
 from tests.support.step_script import StepScript
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
@@ -51,11 +51,11 @@ sys.exit(waiting.wait())
 
 @pytest.mark.needs("root", "unshare")
 def test_a_container_waits_until_the_front_door_has_left_its_port(tmp_path):
-    unit = unit_of(f'{APP}ports = ["80"]\nports_at = "address"', "id")
-    [line] = [
-        line.replace("=-", "=", 1) for line in StepScript(tmp_path).redirect(unit).splitlines() if "await-port" in line
-    ]
-    subprocess.run(["unshare", "--net", sys.executable, "-c", DOOR, *words(line, "ExecStartPre")], check=True, timeout=100)
+    script = StepScript(tmp_path)
+    script.stand_in("podman")
+    unit = script.redirect(unit_of(f'{APP}ports = ["80"]\nports_at = "address"', "id")).replace("/usr/bin/podman", "podman")
+    command = ["unshare", "--net", sys.executable, "-c", DOOR, *words(unit, "ExecStart")]
+    subprocess.run(command, input=input_of(unit), text=True, check=True, timeout=100)
 
 
 def test_a_service_without_data_has_its_ports_only_where_its_address_can_go():
@@ -66,14 +66,14 @@ def test_a_service_without_data_has_its_ports_only_where_its_address_can_go():
 
 
 def test_a_fixed_address_has_a_fixed_mac_address():
-    assert "--mac-address=02:70:0a:58:80:11" in words(unit_of(f'{APP}options = ["--ip=10.88.128.17"]', "id"), "ExecStart")
+    assert "--mac-address=02:70:0a:58:80:11" in settings_of(unit_of(f'{APP}options = ["--ip=10.88.128.17"]', "id")).podman
 
 
 def test_a_container_in_the_network_of_another_never_runs_without_it():
     tunnel = APP.replace("services.app", "services.tunnel")
     unit = unit_of(f'{tunnel}{APP}network = "container:tunnel"', "id")
     assert "BindsTo=container-tunnel.service" in unit.splitlines()
-    assert [word for word in words(unit, "ExecStart") if word.startswith(("--net", "--host"))] == [
+    assert [word for word in settings_of(unit).podman if word.startswith(("--net", "--host"))] == [
         "--network=container:tunnel"
     ]
     with pytest.raises(InventoryError, match='"tunnel" is not a container that moves with app'):
@@ -101,10 +101,13 @@ def test_a_container_has_its_share_mounted_first():
 @pytest.mark.needs("unshare")  # util-linux, which has findmnt
 @pytest.mark.parametrize(("path", "code"), [("/proc/sys", 0), ("/etc", 1), ("/no such share", 1), ("/dev/shm", 1)])  # noqa: S108
 def test_a_container_starts_only_if_its_share_is_mounted(path, code, tmp_path):
-    [line] = [line for line in unit_of(f'{APP}shares = ["{path}"]', "id").splitlines() if "check-shares" in line]
-    line = StepScript(tmp_path).redirect(line)
-    done = subprocess.run(words(line, "ExecStartPre"), capture_output=True, text=True, check=False, timeout=60)
-    assert (done.returncode, path in done.stdout) == (code, bool(code))
+    script = StepScript(tmp_path)
+    script.stand_in("podman")
+    unit = script.redirect(unit_of(f'{APP}shares = ["{path}"]', "id")).replace("/usr/bin/podman", "podman")
+    done = subprocess.run(
+        words(unit, "ExecStart"), input=input_of(unit), capture_output=True, text=True, check=False, timeout=60
+    )
+    assert (done.returncode, path in done.stdout, bool(script.take_calls())) == (code, bool(code), not code)
 
 
 def test_a_new_check_inside_fails_only_once_the_unit_runs_it(tmp_path):
@@ -122,10 +125,8 @@ def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privi
     script = 'test "$WORD $PWD $(/busybox id -u)" = "hello /data 1234" && /busybox cat well'
     text = f"{APP}check = {{ inside = ['/busybox', 'sh', '-c', '{script}'], every_s = 1, timeout_s = 60 }}"
     file = tmp_path / "health"
-    watch = [
-        str(file) if word.startswith("/run/picluster-health") else word
-        for word in words(unit_of(text, "id"), "ExecStartPost")
-    ]
+    settings = settings_of(unit_of(text, "id"))
+    watch = ["watch-health", file, str(settings.health_every_s), str(settings.health_timeout_s), *settings.health]
     check = [
         *load(HOME + '[addresses.web]\naddress = "192.168.1.9"\n' + text, "home.toml").services[0].check.target[:-1],
         file,
@@ -135,7 +136,7 @@ def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privi
         podman.run(
             "podman", "run", *options, "--env=WORD=hello", "--workdir=/data", "--user=1234", podman.image(), "sleep", "600"
         )
-        command = [*ONE_HIERARCHY, *map(podman.script.redirect, watch)]
+        command = [*ONE_HIERARCHY, podman.script.path, *watch]
         conmon = podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
         with subprocess.Popen(
             command, env={**podman.environment, "MAINPID": conmon}, stdout=subprocess.PIPE, text=True, start_new_session=True

@@ -53,8 +53,12 @@ def test_starts_without_it_are_no_crashes_and_the_next_one_follows_at_once(board
 
 def test_a_start_that_hangs_in_a_share_names_it_within_seconds(tmp_path):
     board, script = Board(tmp_path / "leases"), StepScript(tmp_path / "node")
-    script.stand_in("findmnt", "read -r _")  # it waits, as for a server that is off
-    with subprocess.Popen([script.path, "check-shares", tmp_path], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as step:
+    script.stand_in("findmnt", f"read -r _ <{tmp_path}/server")  # it waits, as for a server that is off
+    os.mkfifo(tmp_path / "server")
+    with (
+        subprocess.Popen([script.path, "check-shares", tmp_path], stdout=subprocess.DEVNULL) as step,
+        (tmp_path / "server").open("w"),
+    ):
         until(script.take_calls, "the step looks into the share")
         in_check = partial(list_shares_in_check, lambda _service: [os.getpid(), step.pid])
         board.executor = Executor(replace(board.world, file_system=lambda _share: "nfs4", shares_in_check=in_check))

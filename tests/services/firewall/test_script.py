@@ -1,5 +1,6 @@
 """The real script and kernel: a node's rules follow from its inventory and from what it runs, and not from its past."""
 
+import json
 import os
 import random
 import shlex
@@ -16,6 +17,7 @@ from picluster.inventory.files import read_inventory
 from picluster.provision.node_context import SourceFile
 from picluster.services.containers.install import build_unit
 from tests.patience import until
+from tests.podman import input_of
 from tests.support.python import NODE_PYTHON
 from tests.support.rulesets import LIST_RULES, read_rules
 from tests.support.step_script import StepScript
@@ -88,11 +90,13 @@ class Node(ExitStack):
         self.scripts.stand_in("ip", '[ "$1" != -netns ] || cat >/dev/null')
         return self.run(f"{self.scripts.root}/picluster-firewall restore")
 
-    def run_steps(self, inventory, key):
+    def run_unit(self, inventory, command, invocation="first"):
+        """Podman is a stand-in."""
         [wiki] = (service for service in inventory.services if service.name == "wiki")
-        for line in build_unit(wiki, wiki.container, "image").service:
-            if line.startswith(f"{key}="):
-                self.run(self.scripts.redirect(line.partition("=")[2].lstrip("-")))
+        unit = self.scripts.redirect(build_unit(wiki, wiki.container, "image").format()).replace("/usr/bin/podman", "podman")
+        self.scripts.write("opt/picluster/bin/podman", "#!/bin/sh\n").chmod(0o755)
+        settings = self.scripts.write("settings", json.dumps(json.loads(input_of(unit)) | {"preparations": []}))
+        self.run(f"INVOCATION_ID={invocation} {self.scripts.runtime} {command} wiki <{settings}")
 
     def observe(self):
         return read_rules(self.run(LIST_RULES)) | {self.run("cat /proc/sys/net/ipv4/ip_local_reserved_ports")}
@@ -128,14 +132,14 @@ def test_after_any_history_a_node_has_the_rules_of_a_new_one(tmp_path, node):
 def test_a_private_port_is_closed_while_the_inventory_or_the_running_version_says_so(tmp_path, node):
     private, opened = (write_inventory(tmp_path, port=port) for port in CHOICES["port"][:2])
     node.apply(private)
-    node.run_steps(private, "ExecStartPre")
+    node.run_unit(private, "start")
     assert node.list_private_ports() == ["8080"]
     node.apply(opened)
     assert node.list_private_ports() == ["8080"], "the old version still runs"
-    node.run_steps(private, "ExecStopPost")
-    node.run_steps(opened, "ExecStartPre")
+    node.run_unit(private, "clean-up")
+    node.run_unit(opened, "start")
     assert node.list_private_ports() == []
-    node.run_steps(private, "ExecStartPre")
+    node.run_unit(private, "start")
     node.run("nft flush ruleset")
     node.restore()
     assert node.list_private_ports() == ["8080"], "the update was undone"
@@ -145,11 +149,10 @@ def test_a_private_port_is_closed_while_the_inventory_or_the_running_version_say
 def test_a_container_that_was_killed_leaves_no_rules(tmp_path, node):
     private, opened = (write_inventory(tmp_path, port=port, guard=CHOICES["guard"][1]) for port in CHOICES["port"][:2])
     node.apply(opened, source=CHOICES["source"][1])
-    node.run_steps(private, "ExecStartPre")
-    node.scripts.stand_in("podman")
-    node.run(f"INVOCATION_ID=next {node.scripts.path} start wiki image '' -- podman run")
+    node.run_unit(private, "start")
+    node.run_unit(opened, "start", "next")
     assert node.list_private_ports() == []
-    node.run_steps(private, "ExecStartPre")
+    node.run_unit(private, "start")
     assert any("snat" in line for line in node.observe())
     node.invocation.unlink()
     node.restore()
@@ -161,8 +164,8 @@ def test_an_ordinary_start_changes_no_rule(tmp_path, node):
     node.apply(inventory)
     for program in ("nft", "iptables"):
         node.scripts.stand_in(program, "exit 1")
-    node.run_steps(inventory, "ExecStartPre")
-    node.run_steps(inventory, "ExecStopPost")
+    node.run_unit(inventory, "start")
+    node.run_unit(inventory, "clean-up")
     assert node.scripts.take_calls() == []
 
 

@@ -12,7 +12,7 @@ from picluster.controller.plan.desired_state import build_fact_question
 from picluster.controller.plan.node_planner import build_follow_up_question
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import slice_of
-from picluster.core.unit_steps import SCRIPT
+from picluster.core.unit_steps import RUNTIME
 from picluster.inventory import load
 from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.node_context import SourceFile
@@ -106,7 +106,7 @@ def test_nothing_but_the_lease_may_start_what_runs_once() -> None:
     found = planned(BOOKWORM, HOME)
     assert written(found)[DROP_IN].splitlines()[1:] == [
         "[Service]",
-        f"ExecCondition=+{SCRIPT} check-permit home",
+        f"ExecCondition=+{RUNTIME} admit home",
         f"Slice={slice_of('home')}",
         "TimeoutStartSec=90",
         "TimeoutStopSec=20",

@@ -35,7 +35,10 @@ def test_an_unfinished_restore_and_a_half_refilled_mirror_are_told_apart(tmp_pat
     data.mkdir()
     mirror = Volume("home", str(data), ("pi1", "pi2"), mirrored=True)
     text = format_lease_drop_in(Service("home", "home.service", RunMode.ONCE, "web", volumes=(mirror,)))
-    checks = [words for words in commands_of(StepScript(tmp_path).redirect(text), tmp_path) if "check-markers" in words]
+    script = StepScript(tmp_path)
+    script.write("run/picluster-executor/leases/home", f"{10**15} 0 home.service\n")
+    commands = commands_of(script.redirect(text).replace(" volume=home", ""), tmp_path)
+    checks = [words for words in commands if {"admit", "check-markers"} & set(words)]
     assert len(checks) == 2
 
     def start():

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 from picluster.services.logs.merging import MergedLog
-from picluster.services.logs.places import ALLOWANCES, LOGS, USUAL_ALLOWANCE_MB, log_path
+from picluster.services.logs.places import ALLOWANCES, LOGS, log_path
 from picluster.services.logs.remote.reader import PRESENT, LogFile, Query, parse_entries, read_program_lines
 from picluster.services.logs.requests import format_reader_command
 from tests.support.step_script import StepScript
@@ -70,10 +70,6 @@ def test_a_log_keeps_its_allowance_and_its_follower(script, file, can_collapse):
     assert list_times(sleeper) == list(range(int(first_s), 6_100))
     assert MEGABYTE <= len(file.read_bytes().replace(b"\0", b"")) < 1.1 * MEGABYTE
     assert LogFile(neighbour, "").find_beginning() == (0, False)
-
-
-def test_the_script_has_the_usual_allowance(script):
-    assert f"allowance={USUAL_ALLOWANCE_MB}\n" in script.path.read_text()
 
 
 def test_only_the_old_log_of_a_removed_container_is_deleted(script, file):

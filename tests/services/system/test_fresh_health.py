@@ -36,7 +36,11 @@ def test_the_loop_checks_again_when_it_is_asked_whatever_its_interval(tmp_path, 
             fresh_health.renew_health("app", most_age_s)
             time.sleep(0.02)
 
-    with subprocess.Popen([script.path, "watch-health", result, "3600", "5", "true"], start_new_session=True) as loop:
+    bundle = script.write("abc/userdata/config.json", '{"process": {}}').parent
+    as_conmon = ("sh", "-c", 'shift; MAINPID=$$ "$@"; exit', "-b", bundle)
+    with subprocess.Popen(
+        [*as_conmon, script.path, "watch-health", result, "3600", "5", "true"], start_new_session=True
+    ) as loop:
         try:
             assert loop.wait(20) == 0
             wait_for("", 3_600)

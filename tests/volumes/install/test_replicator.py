@@ -37,8 +37,8 @@ def test_the_service_opens_its_data_before_it_starts_and_closes_it_after():
     [drop_in] = [step for step in steps("pi1", Write) if step.path.endswith("diary.service.d/picluster.conf")]
     text = drop_in.content.decode()
     assert "ExecStartPre" not in text, "it would run after those of the unit"
-    assert "ExecCondition=+/usr/local/libexec/picluster-step open diary diary\n" in text
-    assert "ExecStopPost=+/usr/local/libexec/picluster-step close diary diary\n" in text
+    assert "ExecCondition=+/usr/local/libexec/picluster-runtime admit diary volume=diary " in text
+    assert "ExecStopPost=+/usr/local/libexec/picluster-runtime release diary diary\n" in text
     assert any("btrfs-progs" in step.names for step in steps("pi1", InstallPackages))
 
 

@@ -31,7 +31,8 @@ def find_layers(
     found = [(path, path, SET_ASIDE) for path in node.locate(SET_ASIDE).glob("[!.]*/[0-9]*") if not path.suffix]
     for files in node.locate(SET_ASIDE).glob("[!.]*/[co]*/files"):
         unit = node.read_text(f"/etc/systemd/system/container-{files.parents[1].name}.service")
-        if files.parent.name != "current" or not unit or " layer " in unit:  # a unit of 0.7.0 still uses it
+        is_of_0_7 = unit and " layer " not in unit and '["layer", ' not in unit  # such a unit still uses it
+        if files.parent.name != "current" or not is_of_0_7:
             found.append((files.parent, files, SET_ASIDE))
     for volume in open_volumes:
         top = node.locate(volume)

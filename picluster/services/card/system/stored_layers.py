@@ -80,7 +80,7 @@ def is_layer_whole(store: Path, layer: Mapping[str, Any]) -> bool:
 
 def _is_link_usable(folder: Path) -> bool:
     """A layer is mounted through a short link, which may be missing: the first start after a boot makes it again from
-    the name in the layer's folder (`repair_layer_links` in picluster-step)."""
+    the name in the layer's folder (`repair_layer_links` in the runtime)."""
     name = (folder / "link").read_text(encoding="ascii")
     if not name.isalnum() or not (folder / "diff").is_dir():
         return False

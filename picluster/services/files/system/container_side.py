@@ -27,7 +27,7 @@ from picluster.services.system.container_entry import ContainerEntry, enter_cont
 
 HAS_STOPPED = "the container has stopped. Try again when picluster ps shows it running"
 LAYER_OPTION = b"upperdir=files"
-"""`picluster-step` mounts the layer that a container keeps with this option."""
+"""The runtime mounts the layer that a container keeps with this option."""
 
 
 def copy_files(order: CopyOrder, entry: ContainerEntry) -> None:

@@ -1,9 +1,6 @@
-"""Units call one script for all of their steps, and a new version of it disturbs no service."""
+"""Units call the runtime for all of their steps, and a new version of it disturbs no service."""
 
-import os
 import re
-import signal
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +8,7 @@ import pytest
 
 import picluster
 from picluster.controller.plan.node_planner import build_node_plan
-from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME, UnitStep
+from picluster.core.unit_steps import HEALTH_LOOP, RUNTIME, SCRIPT, UnitStep
 from picluster.inventory import load
 from picluster.provision.facts import FileFact
 from picluster.provision.node_context import CONTROLLERS
@@ -57,14 +54,12 @@ allow-vpn-networks prepare-update
 """
 """Stored units may call any of these, so this list only grows."""
 OLD_STARTER = "/usr/local/libexec/picluster-start-container"
-TEXT = MATERIAL.units[SCRIPT_NAME]
 
 
-def plan_node(facts=BOOKWORM, script=TEXT):
+def plan_node(facts=BOOKWORM):
     text = INVENTORY + SERVICES
     inventory = load(text, "home.toml")
-    units = {**MATERIAL.units, SCRIPT_NAME: script}
-    material = replace(MATERIAL, images={IMAGE: READY}, units=units, inventory_text=text.encode())
+    material = replace(MATERIAL, images={IMAGE: READY}, inventory_text=text.encode())
     return build_node_plan(inventory, inventory.node("pi1"), material, facts, now_s=NOW_S)
 
 
@@ -72,15 +67,22 @@ def list_writes(plan):
     return [step for step in plan.steps if isinstance(step, Write)]
 
 
-def test_the_script_has_every_step_that_a_unit_may_call():
-    assert set(re.findall(r"^([a-z-]+)\) ", TEXT, re.MULTILINE)) == set(UnitStep) >= set(RELEASED_STEPS.split())
+def test_every_released_step_stays():
+    assert set(UnitStep) >= set(RELEASED_STEPS.split())
 
 
-def test_the_units_of_services_call_nothing_but_the_script():
-    units = [step.content.decode() for step in list_writes(plan_node()) if re.search("system/(container-|names)", step.path)]
-    commands = re.findall(r"^Exec\w+=[-+!]*(\S+) (\S+)", "".join(units), re.MULTILINE)
-    assert {program for program, _ in commands} == {SCRIPT}
-    assert len({step for _, step in commands}) == 17
+def list_commands(unit):
+    texts = [step.content.decode() for step in list_writes(plan_node()) if f"/system/{unit}" in step.path]
+    return re.findall(r"^Exec\w+=[-+!]*(\S+) (\S+)", "".join(texts), re.MULTILINE)
+
+
+def test_the_units_of_services_call_nothing_but_the_runtime():
+    assert {program for unit in ("container-", "names") for program, _ in list_commands(unit)} == {RUNTIME, SCRIPT}
+
+
+def test_a_container_has_one_command_for_each_phase_whatever_its_settings():
+    commands = sorted(list_commands("container-notes.service"))
+    assert commands == [(RUNTIME, command) for command in ("admit", "clean-up", "release", "start", "stop")]
 
 
 def test_no_module_writes_a_shell_program_into_a_unit():
@@ -95,33 +97,21 @@ def test_no_module_writes_a_shell_program_into_a_unit():
 
 
 @pytest.mark.parametrize("parts", [("services",), ("agent",), ("services", "agent")])
-def test_the_script_is_written_before_any_file_that_calls_it(parts):
-    """The firewall comes earlier, since the script needs it. It calls the script only for containers that already run."""
+def test_each_program_is_written_before_any_file_that_calls_it(parts):
+    """The firewall comes earlier. It calls the runtime only for containers that already run."""
     [plan] = Plan((plan_node(),)).limit_to_parts(parts).nodes
-    writes = (step for step in list_writes(plan) if step.path != FIREWALL)
-    first, *callers = (step for step in writes if step.path == SCRIPT or SCRIPT.encode() in step.content)
-    assert (first.path, first.mode, bool(callers)) == (SCRIPT, 0o755, True)
+    writes = [step for step in list_writes(plan) if step.path != FIREWALL]
+    for program in (HEALTH_LOOP, RUNTIME, SCRIPT):
+        users = (step for step in writes if program != SCRIPT or step.path != RUNTIME)  # it only has the name
+        first, *callers = (step for step in users if step.path == program or program.encode() in step.content)
+        assert (first.path, first.mode, bool(callers)) == (program, 0o755, True)
 
 
-def test_a_fix_of_the_script_changes_nothing_else():
+def test_a_fix_of_the_runtime_changes_nothing_else():
     """So it restarts nothing, begins no update, and leaves the program that stored units of 0.5.0 call."""
     facts = apply_steps(BOOKWORM, [step for step in plan_node().steps if "image" not in step.do])
     images = {image_marker_path(name): FileFact(READY.digest, 0o600, "root:root") for name in ("notes", "job")}
     facts = replace(facts, files={**facts.files, **images, CONTROLLERS: a_file("memory\n"), OLD_STARTER: a_file("")})
     assert plan_node(facts).changes == ()
-    fixed = f"{TEXT}# a fix\n"
-    assert list(plan_node(facts, fixed).steps) == [Write(SCRIPT, fixed.encode(), mode=0o755)]
-
-
-def test_the_first_process_of_a_container_is_found_on_any_kernel():
-    def find_child(pid):
-        function = re.search(r"^find_child\(\) \{.*?^\}", TEXT, re.MULTILINE | re.DOTALL)[0]
-        return int(subprocess.check_output(["sh", "-uc", f"say() {{ echo $1; }}\n{function}\nfind_child {pid}"]))
-
-    assert not re.search(r"^[^#\n]*/children", TEXT, re.MULTILINE)
-    with subprocess.Popen(["sh", "-c", "sleep 60 & echo $!; wait"], stdout=subprocess.PIPE) as parent:
-        child = int(parent.stdout.readline())
-        try:
-            assert (find_child(parent.pid), find_child(child)) == (child, 0)
-        finally:
-            os.kill(child, signal.SIGTERM)
+    facts = replace(facts, files={**facts.files, RUNTIME: replace(facts.files[RUNTIME], digest="of an earlier version")})
+    assert [(type(step), step.path) for step in plan_node(facts).steps] == [(Write, RUNTIME)]

@@ -3,10 +3,8 @@
 import json
 import os
 import socket
-import tempfile
 import threading
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -15,24 +13,17 @@ from picluster.core.model.volume_notes import opening_note_name, parse_opening_n
 from picluster.core.requests import answer_request_line
 from picluster.core.system.clock import BootClock
 from picluster.errors import VolumeError
+from picluster.runtime.system.reverse_proxy import await_handover
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.install.seed_archives import pack_seed_archive
 from picluster.services.rules.effects import Permit
 from picluster.volumes.requests import AdmitFolders, CloseVolume, OpenVolume
 from picluster.volumes.system.replicator_socket import read_note
 from tests.patience import until
-from tests.support.python import PYTHON_WORD
-from tests.support.step_script import StepScript
 
 TC_LOG = b"\xfe\x23\x05\x74"
 AWKWARD = 'a "word", “quoted” \\n \\ $HOME 100% \t-e ä \x01 "error": "x"'
 WITHOUT_ROOTS_RIGHTS = "setpriv --bounding-set=-dac_override,-dac_read_search"
-
-
-@pytest.fixture
-def script():
-    with tempfile.TemporaryDirectory() as folder:  # the path of a socket has to be short
-        yield StepScript(Path(folder))
 
 
 @contextmanager
@@ -110,7 +101,7 @@ def test_the_executor_sees_a_start_wait_for_its_volume(script):
 
 
 def test_a_refusal_is_noted_until_an_attempt_succeeds(script):
-    cause = f"{AWKWARD} ? ?"
+    cause = f"{AWKWARD} 📷 ?"
     before_ns = BootClock().now_ns()
     with replicator(script, refuse):
         assert script.run("open", "home", "web").returncode == 1
@@ -169,22 +160,21 @@ def test_a_share_counts_although_root_cannot_enter_it(script, path, code):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "planted"), [("conf", "my \\tconf/name"), ("conf/name", "my \\tconf")])
-def test_python_runs_only_for_a_seed_that_is_new(script, source, planted):
+def test_a_seed_is_planted_once_for_each_archive(script, source, planted):
     volume = script.write("volume/other").parent
     try:
         os.setxattr(volume, "user.test", b"")
     except OSError as error:
         pytest.skip(f"temporary files have no extended attributes: {error}")
-    script.stand_in("python3", f'exec {PYTHON_WORD} "$@"')
     step = ("plant-seed", "web", volume, "my \\tconf", script.root / "archive")
-    assert (script.run(*step).returncode, script.take_calls()) == (0, [])
+    assert (script.run(*step).returncode, (volume / planted).exists()) == (0, False)
     for content in ("first", "second"):
         script.write("conf/name", content)
         archive = pack_seed_archive(script.root / source, read_only=False)
         (script.root / "archive").write_bytes(archive[:4])
         (script.root / "archive.1").write_bytes(archive[4:])
-        assert [script.run(*step).returncode for _ in range(3)] == [0, 0, 0]
-        assert ((volume / planted).read_text(), len(script.take_calls())) == (content, 1)
+        outcomes = {(script.run(*step).returncode, (volume / planted).stat().st_ctime_ns) for _ in range(3)}
+        assert ((volume / planted).read_text(), [code for code, _ in outcomes]) == (content, [0])
 
 
 def test_a_restart_calls_podman_twice_and_a_skipped_start_never(script):
@@ -231,11 +221,15 @@ def test_an_image_without_a_check_is_healthy(script):
     assert (script.root / "health").read_text() == ""
 
 
-@pytest.mark.parametrize(("has_room", "calls"), [(1, 1), (0, 2)])
-def test_python_makes_room_only_on_a_full_card(script, has_room, calls):
-    script.stand_in("stat", f"echo {has_room}")
+@pytest.mark.needs("root", "unshare")
+@pytest.mark.parametrize(("options", "calls"), [("size=9m", 0), ("size=7m", 1), ("size=9m,nr_inodes=99", 1)])
+def test_room_is_made_only_on_a_full_card(script, options, calls):
+    (store := script.root / "var/lib/containers").mkdir(parents=True)
     script.stand_in("python3")
-    assert (script.run("make-room", "container-web.service").returncode, len(script.take_calls())) == (0, calls)
+    on_card = ("unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o {options} card "$0" && exec "$@"', store)
+    for step in (("make-room", "container-web.service"), ("clean-up", "web")):
+        assert script.run(*step, prefix=on_card).returncode == 0
+        assert [call.split()[-1] for call in script.take_calls()] == ["container-web.service"] * calls
 
 
 def test_a_copy_gets_its_runtime_folders(script):
@@ -243,12 +237,12 @@ def test_a_copy_gets_its_runtime_folders(script):
     assert (script.root / "a/b c").is_dir()
 
 
+@pytest.mark.slow
 def test_a_drain_lasts_while_connections_are_open(script):
-    script.stand_in("sleep")
     script.stand_in("ss", f"mkdir -v {script.root}/asked 2>/dev/null")
     assert script.run("drain", "wiki", 80, 81).returncode == 0
     question = "ss -Htn state established sport = :80 or sport = :81"
-    assert script.take_calls() == ["sleep 1.5", question, "sleep 0.5", question]
+    assert script.take_calls() == [question, question]
     assert (script.root / "run/picluster-drain/wiki").exists()
 
 
@@ -256,14 +250,15 @@ def test_a_drain_lasts_while_connections_are_open(script):
 @pytest.mark.parametrize(
     ("system", "agent", "pauses"), [("running", "active", 0), ("stopping", "inactive", 0), ("stopping", "deactivating", 200)]
 )
-def test_the_front_door_waits_for_the_agent_in_a_shutdown(script, system, agent, pauses):
-    script.stand_in("sleep")
+def test_the_front_door_waits_for_the_agent_in_a_shutdown(script, monkeypatch, system, agent, pauses):
+    monkeypatch.setenv("PATH", str(script.root / "opt/picluster/bin"))
+    slept = []
     script.stand_in("systemctl", f'[ "$1" = show ] && echo ActiveState={agent} || echo {system}')
-    assert (script.run("await-handover").returncode, script.take_calls().count("sleep 0.1")) == (0, pauses)
+    assert (await_handover(slept.append), slept) == (0, [0.1] * pauses)
 
 
 def run_network_hook(script, annotations, capabilities=(), before="", after=""):
-    """Return its output and that of the shell line `after`. With `before`, it runs in a network of its own."""
+    """Return its output and that of the shell line `after`. It runs in a network of its own, after the line `before`."""
     configuration = {
         "process": {"env": ['"picluster.internal":"'], "capabilities": {"bounding": ["CAP_KILL", *capabilities]}},
         "annotations": annotations,
@@ -271,31 +266,19 @@ def run_network_hook(script, annotations, capabilities=(), before="", after=""):
     }
     file = script.write("config.json", json.dumps(configuration, separators=(",", ":")))
     script.stand_in("logger")
-    network = ("unshare", "--net") if before else ()
-    result = script.run("network-hook", prefix=(*network, "sh", "-ec", f'{before}\n"$@" <"$0"\n{after}', file))
+    script.stand_in("dnsmasq")
+    result = script.run("network-hook", prefix=("unshare", "--net", "sh", "-ec", f'{before}\n"$@" <"$0"\n{after}', file))
     assert result.stdout.startswith(file.read_text()), script.take_calls()
     return result.stdout
 
 
-@pytest.mark.parametrize(
-    ("resolvers", "upstream", "servers"),
-    [
-        (
-            "nameserver 127.0.0.53\n\nnameserver 192.0.2.1\nnameserver 192.0.2.1\nnameserver 192.0.2.2",
-            "",
-            "192.0.2.1 192.0.2.2",
-        ),
-        ("nameserver ::1\n#nameserver 192.0.2.1\nnameserver\n", "", "10.88.0.1"),
-        ("nameserver 192.0.2.1\n", "192.0.2.9 192.0.2.8", "192.0.2.9 192.0.2.8"),
-    ],
-)
-def test_the_name_server_forwards_to_servers_that_a_container_can_reach(script, resolvers, upstream, servers):
-    script.write("etc/resolv.conf", resolvers)
-    script.stand_in("nsenter")
+@pytest.mark.needs("root", "unshare", "nft")
+@pytest.mark.parametrize(("upstream", "servers"), [("", "192.0.2.1"), ("192.0.2.9 192.0.2.8", "192.0.2.9 192.0.2.8")])
+def test_the_name_server_forwards_to_the_servers_of_the_container_or_the_node(script, upstream, servers):
+    script.write("etc/resolv.conf", "nameserver 192.0.2.1\n")
     run_network_hook(script, {"picluster.upstream": upstream})
     options = script.take_calls()[0].split()
     assert [word.removeprefix("--server=") for word in options if word.startswith("--server=")] == servers.split()
-    assert ("--strict-order" in options) == (len(servers.split()) > 1)
 
 
 @pytest.mark.needs("root", "unshare", "nft", "ip")
@@ -304,7 +287,6 @@ def test_the_name_server_forwards_to_servers_that_a_container_can_reach(script, 
     [({}, (), "10.88.0.1, 10.88.1.2"), ({"picluster.internal": ""}, ("CAP_NET_ADMIN",), "10.88.1.2, 127.0.0.1")],
 )
 def test_a_container_reaches_only_its_peers_and_only_under_its_own_address(script, annotations, capabilities, peers):
-    script.stand_in("dnsmasq")
     names = {"picluster.names": "db:10.88.1.2 db.net:10.88.1.2 host:10.88.0.1 nas:192.0.2.1"}
     link = "ip link add eth0 type veth; ip address add 10.88.1.3/16 dev eth0"
     rules = run_network_hook(script, names | annotations, capabilities, link, "nft list ruleset")
@@ -312,13 +294,14 @@ def test_a_container_reaches_only_its_peers_and_only_under_its_own_address(scrip
     assert ("arp saddr ip != 10.88.1.3 drop" in rules) is not bool(capabilities)
 
 
+@pytest.mark.needs("root", "unshare", "nft", "ip")
 def test_a_container_may_answer_itself_through_the_bridge(script):
-    for port, mode in (("podman0/brif/veth0", 1), ("podman0/brif/veth1", 0), ("docker0/brif/veth2", 0)):
-        script.write(f"sys/class/net/{port}/hairpin_mode", f"{mode}\n")
-    script.stand_in("nsenter")
-    script.stand_in("bridge")
-    run_network_hook(script, {})
-    assert [call for call in script.take_calls() if call.startswith("bridge")] == ["bridge link set dev veth1 hairpin on"]
+    lines = []
+    for bridge, port in (("podman0", "veth1"), ("docker0", "veth2")):
+        script.write(f"sys/class/net/{bridge}/brif/{port}/hairpin_mode", "0\n")
+        lines += [f"ip link add {bridge} type bridge", f"ip link add {port} master {bridge} type veth peer to-{port}"]
+    listing = run_network_hook(script, {}, (), "\n".join(lines), "echo; ip -details -oneline link").splitlines()
+    assert [line.split()[1].partition("@")[0] for line in listing if " hairpin on " in line] == ["veth1"]
 
 
 def test_python_prepares_a_start_only_while_an_update_is_open(script):

@@ -62,6 +62,13 @@ def test_changes_outlast_the_container_and_leave_no_mount(app):
     assert app.layers.stat().st_mode & 0o077 == 0
 
 
+def test_the_units_of_0_8_and_of_today_share_the_layer(app):
+    for expected in ("1", "11", "111"):
+        app.podman.has_released_units = not app.podman.has_released_units
+        assert app.run("printf 1 >>/note; cat /note", mounts='"data/photos:/data"') == expected
+    assert app.list_layers() == ["current"]
+
+
 def test_other_settings_get_an_empty_layer_and_the_last_one_comes_back(app):
     def start(mode):
         return app.run(f"cat /note 2>/dev/null || :; echo {mode} >/note", mode).strip()

@@ -1,6 +1,6 @@
 """Puts the owner's files into a volume before a container starts, unless containers have written there.
 
-    python -m picluster.services.system.seeds NOTE VOLUME PATH ARCHIVE
+    python -m picluster.runtime.system.mounts.seeds NOTE VOLUME PATH ARCHIVE
 
 So `./conf` follows the owner's edits, and `./data` only begins with the owner's files. An extended attribute has the archive
 that was looked at last, and a digest of the files that it has brought; it is copied with the data. If the archive is not
@@ -9,7 +9,6 @@ used, a line in the file NOTE says why.
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import io
 import os
@@ -19,13 +18,13 @@ import sys
 import tarfile
 import time
 from collections.abc import Iterator
-from contextlib import suppress
-from itertools import count, islice, takewhile
+from itertools import islice
 from pathlib import Path
 
-from picluster.core.model.containers import READ_ONLY_SEED
+from picluster.runtime.system.mounts.folders import open_folder
+from picluster.runtime.system.mounts.seed_marks import MARK, read_archive, read_seed_mark
+from picluster.services.containers.places import READ_ONLY_SEED
 
-MARK = "user.picluster.seed"
 OWNER_OF_COPY = "user.picluster.owner-of-copy"
 # These two folders are at the top of the volume.
 STAGED = ".picluster-seed"
@@ -48,7 +47,7 @@ def apply_seed(top: Path, path: str, packed: bytes) -> bool:
     archive_digest = hashlib.sha256(packed).hexdigest()
     if not os.path.lexists(target) and os.path.lexists(top / REPLACED / path):  # the power was cut between two renames
         (top / REPLACED / path).rename(target)
-    last_archive_digest, seeded_digest = _read_seed_mark(target)
+    last_archive_digest, seeded_digest = read_seed_mark(target)
     if last_archive_digest == archive_digest:
         return True
     for work_folder in (STAGED, REPLACED):
@@ -105,16 +104,6 @@ def _format_owner(path: Path) -> bytes:
 def _has_no_links(top: Path, path: str) -> bool:
     """Tell whether no part of `path` below `top` is a symbolic link."""
     return not any((top / part).is_symlink() for part in (Path(path), *Path(path).parents[:-1]))
-
-
-def _read_seed_mark(path: Path) -> tuple[str, str]:
-    """Return the digests of the last archive and of the seeded files from the path's attribute, or two empty strings."""
-    with suppress(OSError):
-        archive_digest, _, files_digest = (
-            os.getxattr(path, MARK, follow_symlinks=False).decode(errors="replace").partition(" ")
-        )
-        return archive_digest, files_digest
-    return "", ""
 
 
 def _unpack_seed(packed: bytes, folder: Path) -> bool:
@@ -175,10 +164,11 @@ def main(note: str, volume: str, path: str, first_piece: str) -> int:
 
     The archive has further pieces in `first_piece`.1 and so on.
     """
-    pieces = takewhile(Path.exists, (Path(f"{first_piece}.{number}" if number else first_piece) for number in count()))
     try:
-        fcntl.flock(os.open(volume, os.O_RDONLY), fcntl.LOCK_EX)  # several containers may have it
-        if not apply_seed(Path(volume), path, b"".join(piece.read_bytes() for piece in pieces)):
+        with open_folder(volume, create=False) as folder:
+            folder.lock()  # several containers may have it
+            is_used = apply_seed(Path(volume), path, read_archive(first_piece))
+        if not is_used:
             print(line := f"your edit of {path} is not used because the app has written its own files to {volume}/{path}")
             Path(note).parent.mkdir(parents=True, exist_ok=True)
             with Path(note).open("a", encoding="utf-8") as file:

@@ -1,4 +1,4 @@
-"""Installs the script that carries out the steps in the units of services (`picluster.core.unit_steps`).
+"""Installs `picluster.runtime`, which the units of services call.
 
 No restart and no version of a service depends on it. Units of 0.5.0, which a rollback brings back, call
 /usr/local/libexec/picluster-start-container instead, so that file stays on the nodes that have it.
@@ -11,16 +11,17 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME, UnitStep
+from picluster.core.unit_steps import SCRIPT, UnitStep
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 from picluster.provision.resources import TextFile
+from picluster.provision.software.unit_files import read_runtime_programs
 
 
 @frozen_dataclass
-class StepScript(TextFile):
-    """The script `picluster-step`. As software, it is compared by its digest, and `picluster upgrade` brings it too."""
+class RuntimeProgram(TextFile):
+    """A file of the runtime. As software, it is compared by its digest, and `picluster upgrade` brings it too."""
 
     @property
     def question(self) -> FactsQuery:
@@ -33,21 +34,21 @@ class StepScript(TextFile):
             yield replace(change, diff="", needed_by=("agent",))
 
 
-def list_script_resources(context: NodeContext, *, has_services: bool) -> Iterator[StepScript]:
-    """Yield the resource for the step script if the inventory has any service.
+def list_runtime_resources(context: NodeContext, *, has_services: bool) -> Iterator[RuntimeProgram]:
+    """Yield the files of the runtime if the inventory has any service.
 
-    A node whose last service has left still needs the script to stop it. `has_services` says whether this node has any. It
+    A node whose last service has left still needs them to stop it. `has_services` says whether this node has any. It
     only selects the part of the plan: `services` if so, and otherwise `agent`.
     """
     if context.inventory.services:
-        part = "services" if has_services else "agent"
-        yield StepScript(part, SCRIPT, context.material.units[SCRIPT_NAME].encode(), 0o755)
+        for path, text in read_runtime_programs().items():
+            yield RuntimeProgram("services" if has_services else "agent", path, text.encode(), 0o755)
 
 
 def format_network_hook(script: str = SCRIPT) -> str:
-    """Return Podman's hook for apps. Hooks of later stages are children of conmon, which would wait for the name server.
+    """Return the JSON by which Podman has the program `script` give a container its name server.
 
-    The result is JSON that has Podman run the step script at the path `script` before it creates a container.
+    Only units of 0.5.0 use it. For later ones, the runtime writes a hook that also mounts the layer.
     """
     search_path = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
     hook = {"path": script, "args": [script, UnitStep.NETWORK_HOOK], "env": [search_path], "timeout": 60}

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from picluster.errors import PiclusterError
+from picluster.runtime.system.mounts import seeds
 from picluster.services.install.seed_archives import pack_seed_archive
-from picluster.services.system import seeds
 
 NAMES = ("a", "b", "inner/c")
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.services.links.install import LINKS, format_links
+from picluster.services.containers.places import LINKS
+from picluster.services.links.install import format_links
 from tests.services.links.homes import OLD, write_home
 from tests.support.step_script import StepScript
 
@@ -27,7 +28,7 @@ start() {
     within "$1" ip link add "$4" up master podman0 type veth peer eth0 netns "$4"
     printf '%s\n' "link set lo up" "link set eth0 up" "address add $3/16 dev eth0" "route add default via 10.88.0.1" |
         within "$4" ip -batch -
-    echo '{"type":"network","path":"'"/run/netns/$4"'"}' |
+    echo '{"linux":{"namespaces":[{"type":"network","path":"'"/run/netns/$4"'"}]}}' |
         within "$1" sh -ec '"$0" network-hook; :' "$top/$1/picluster-step" "--name=$2" >/dev/null
     serve "$4" 80
 }

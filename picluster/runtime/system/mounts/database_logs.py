@@ -14,6 +14,8 @@ import sys
 from contextlib import ExitStack, closing, suppress
 from pathlib import PurePosixPath
 
+from picluster.runtime.system.notes import complain
+
 SUFFIXES = ("-wal", "-journal")
 WORK_FOLDER = ".picluster-database"
 FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -77,9 +79,15 @@ def _run_confined(folder: int) -> bool:
         os._exit(is_busy)
 
 
-if __name__ == "__main__":
+def main(database: str, log_beginning: str) -> int:
     try:
-        if not apply_database_log(*sys.argv[1:]):
-            sys.exit(f"SQLite cannot apply the log of {sys.argv[1]}. It is kept for the app's next start")
+        if apply_database_log(database, log_beginning):
+            return 0
+        complain(f"SQLite cannot apply the log of {database}. It is kept for the app's next start")
     except OSError as error:
-        sys.exit(f"the log of {sys.argv[1]} cannot be applied: {error}")
+        complain(f"the log of {database} cannot be applied: {error}")
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

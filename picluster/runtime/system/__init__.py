@@ -1,0 +1,1 @@
+"""What the container runtime does on a node."""

@@ -1,0 +1,53 @@
+"""What Podman runs before it creates a container. It gets the container's config.json, and prints it (man 5 oci-hooks).
+
+Hooks of later stages are children of conmon, which would wait for the name server.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from typing import Any
+
+from picluster.runtime.system.layers.overlay import mount_layer
+from picluster.runtime.system.network.inside import ContainerNetwork, set_up_network
+from picluster.runtime.system.network.links import connect_or_log
+from picluster.runtime.system.network.node import allow_hairpins
+from picluster.runtime.system.programs import log_with_tag, read_command_line
+from picluster.services.containers.places import INTERNAL, NAME_SERVER, NAMES, UPSTREAM
+
+
+def run_hook(*jobs: str) -> int:
+    """The jobs are "layer" and "network"."""
+    configuration = json.loads(sys.stdin.buffer.read())
+    words = read_command_line(os.getppid())
+    name = next((word.removeprefix("--name=") for word in words if word.startswith("--name=")), "")
+    if "layer" in jobs:
+        try:
+            configuration["root"]["path"] = mount_layer(name, configuration["root"]["path"])
+        except OSError as error:
+            log_with_tag("picluster-layers", f"the files of {name} cannot be mounted: {error}")
+            return 1
+    if "network" in jobs:
+        try:
+            name_server = set_up_network(name, _describe_network(configuration))
+        except OSError as error:
+            log_with_tag("picluster-names", f"the name server at {NAME_SERVER} does not start: {error}")
+            return 1
+        if name_server:
+            connect_or_log(name, name_server)
+        allow_hairpins()
+    with open(sys.stdout.fileno(), "w", encoding="ascii", closefd=False) as output:
+        output.write(json.dumps(configuration, separators=(",", ":")))
+    return 0
+
+
+def _describe_network(configuration: dict[str, Any]) -> ContainerNetwork:
+    paths = [one.get("path") for one in configuration["linux"]["namespaces"] if one["type"] == "network"]
+    if not any(paths):
+        raise OSError("the container has no network")
+    annotations = configuration.get("annotations") or {}
+    capabilities = configuration.get("process", {}).get("capabilities", {}).get("bounding") or ()
+    hosts, upstream = (annotations.get(key, "").split() for key in (NAMES, UPSTREAM))
+    return ContainerNetwork(paths[0], hosts, upstream, INTERNAL in annotations, "CAP_NET_ADMIN" in capabilities)

@@ -1,0 +1,1 @@
+"""The writable layer of a container. `picluster.services.layers.places` describes its files."""

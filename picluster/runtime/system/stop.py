@@ -1,0 +1,95 @@
+"""Stops a container, and cleans up after it. This has to work on a full card, so a part that fails does not end the rest."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.portable.processes import capture
+from picluster.runtime.places import CONTAINER_MARK, HEALTH, LINKS_STATE
+from picluster.runtime.system.card import make_room
+from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
+from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
+from picluster.runtime.system.programs import report_failure, run
+from picluster.services.containers.unit_settings import UnitSettings
+
+EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'
+
+
+def remove_container(name: str, stop_s: int) -> None:
+    run("podman", "rm", "--force", "--ignore", f"--time={stop_s}", name)
+    remove_file(CONTAINER_MARK.format(name))
+
+
+def find_exit_code(name: str) -> int | None:
+    """Return None unless Podman has the container, and it has ended."""
+    code = capture(["podman", "container", "inspect", f"--format={EXIT_CODE}", name], None).output.strip()
+    return int(code) if code.removeprefix("-").isdecimal() else None
+
+
+def _lift_cpu_limit() -> None:
+    """The unit has this limit only while its container runs, since it would slow Podman down too."""
+    unit = os.environ.get("PODMAN_SYSTEMD_UNIT", "")
+    with report_failure("the limit on processor time cannot be lifted"):
+        lines = read_text(f"/run/systemd/system.control/{unit}.d/50-CPUQuota.conf").splitlines()
+        if any(line.startswith("CPUQuota=") and line != "CPUQuota=" for line in lines):
+            run("systemctl", "set-property", "--runtime", unit, "CPUQuota=")
+
+
+def stop_container(name: str, settings: UnitSettings) -> int:
+    """One call of Podman stops and removes a container that runs. That fails on a full card, and while another container
+    uses its network. One that has ended by itself stays for `clean_up`, which needs its exit code; and so does one whose
+    layer has to be taken first."""
+    _lift_cpu_limit()
+    if os.environ.get("MAINPID"):
+        with report_failure("the stop cannot be noted"):
+            Path(CONTAINER_MARK.format(name)).write_bytes(b"stopped\n")
+        with suppress(OSError):
+            if not has_podman_layer(name):
+                remove_container(name, settings.stop_s)
+                return 0
+    run("podman", "stop", "--ignore", f"--time={settings.stop_s}", name)
+    return 0
+
+
+def clean_up(name: str, settings: UnitSettings) -> int:
+    """This runs after every stop, failed start and skipped start."""
+    _lift_cpu_limit()
+    for file in (HEALTH.format(name), f"{HEALTH.format(name)}.pause"):
+        remove_file(file)
+    with report_failure("its links cannot be removed"):
+        if os.path.exists(f"{LINKS_STATE}/{name}.applied"):
+            from picluster.runtime.system.network.links import disconnect  # noqa: PLC0415  most containers have none
+
+            disconnect(name)
+    with report_failure("its packet rules cannot be removed"):
+        from picluster.runtime.system.network.packet_rules import release_rules  # noqa: PLC0415  a stop does not need it
+
+        release_rules(name)
+    if os.path.exists(mark := CONTAINER_MARK.format(name)):
+        with report_failure("its exit code cannot be noted"):
+            # systemd misses the code of a container that ends at once, and forgets units that have ended well.
+            if settings.notes_end and not read_text(mark) and (code := find_exit_code(name)) is not None:
+                write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {code}\n")
+        take_podman_layer(name)
+        with report_failure("the container cannot be removed"):
+            remove_container(name, 0)
+    code = apply_database_logs(settings.database_logs)
+    return make_room(f"container-{name}.service") or code
+
+
+def apply_database_logs(databases: Sequence[Sequence[str]]) -> int:
+    """Make databases that are mounted alone whole. Each comes with the path of its log, without the suffix."""
+    code = 0
+    for database, log in databases:
+        if os.path.isfile(database) and any(map(_has_content, (f"{log}-wal", f"{log}-journal"))):
+            from picluster.runtime.system.mounts import database_logs  # noqa: PLC0415  it is slow to import
+
+            code |= database_logs.main(database, log)
+    return code
+
+
+def _has_content(path: str) -> bool:
+    return os.path.exists(path) and os.path.getsize(path) > 0
