@@ -32,6 +32,8 @@ class KeptPiece:
     folders: tuple[str, ...]
     """The folders of the volume that the piece has. An empty name stands for the whole volume."""
     writer: str
+    is_whole: bool = False
+    """Whether it is a layer that can take the place of its container's present one."""
 
 
 @frozen_dataclass

@@ -54,6 +54,7 @@ KIND_DESCRIPTIONS = {
     "outside-volumes": "from outside a container's mounts",
     "before-restore": "from before a restore",
 }
+OWN_KEYS = ("writer", "is_whole")
 LATER_VERSION_KINDS = ("failed-update", "rolled-back")
 """The kinds of kept data that were written by a version which has been taken back."""
 
@@ -91,7 +92,7 @@ def run(options: KeptOptions) -> int:
         pieces, warnings = _fetch_kept_data(session)
         pieces = [piece for piece in pieces if not services or piece.volume in names or piece.place.startswith(paths)]
         if not (piece_id := options.restore or options.delete):
-            json_pieces = [{key: value for key, value in to_plain(piece).items() if key != "writer"} for piece in pieces]  # type: ignore[union-attr]
+            json_pieces = [{key: value for key, value in to_plain(piece).items() if key not in OWN_KEYS} for piece in pieces]  # type: ignore[union-attr]
             if options.json:
                 print(json.dumps({"kept": json_pieces, "unseen": warnings}, indent=2))
             else:
@@ -254,11 +255,15 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
     wanted = {folder for target, folder in destinations.items() if target == innermost or is_within(target, directory)}
     affected = [folder for folder in piece.folders if folder in wanted]
     folders = [folder for folder in affected if not any(is_within(folder, outer) for outer in affected if outer != folder)]
+    if is_whole := piece.is_whole and directory == "/":
+        folders = [str(destinations["/"])]
     if not folders or "/" in folders:
         problem = f"it has no files in {directory} that belong in a folder of the volume {volume.name}"
         raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
     subject = f"Copy the files in {directory} into {service.name}: {_describe_piece(piece, time.time())}?"
     risk = " This also overwrites files from its image; to restore one directory, add --into /PATH." * (directory == "/")
+    if is_whole:
+        subject, risk = f"Give {service.name} this layer again: {_describe_piece(piece, time.time())}?", ""
     if not ask_owner(f"{subject}{risk} {service.app_name} will be stopped temporarily; its current data is kept."):
         return 0
     request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)

@@ -5,6 +5,7 @@
         current/key       a link whose text is `ARCHITECTURE IMAGE-ID SETTINGS`; the layer is used only with these
         old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
         other-NAME/       a layer of another architecture, or one from Docker for another image
+        aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it. The link `reason` says why
 
 `SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
 """
@@ -13,6 +14,13 @@ LAYER_FOLDERS = "_layers"
 LAYER_VOLUMES = "/var/lib/picluster-layers"
 """The parent of the volumes of apps that mount no folder."""
 REPLACED_PREFIX = "old-"
+ASIDE_PREFIX = "aside-"
+ASIDE_TIME = "%Y-%m-%d-%H%M%S"
+"""In UTC. A number follows if the name is taken."""
+FRESH_REQUESTS = "/run/picluster-fresh"
+"""A file with a container's name makes its next start on this node set the layer aside. It has a word for the reason."""
+BY_OWNER = "owner"
+BY_REHEARSAL = "rehearsal"
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
 TEMPORARY_PATHS = ("/tmp", "/run", "/var/tmp", "/var/run")  # noqa: S108  these are paths in containers

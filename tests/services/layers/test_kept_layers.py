@@ -74,3 +74,14 @@ def test_files_of_a_share_are_not_dropped_silently(node):
     write(node.locate(f"{SET_ASIDE}/web/1_2027"), {"data/old": "1", "nas/film": "1"})
     with pytest.raises(Failure, match="files in /nas"):
         stage(node, ["/photos"], "/")
+
+
+@pytest.mark.parametrize(
+    ("key", "files"), [("a b c", {"0/app/note": "1"}), ("a b d", {"0/app/note": "1", "0/etc/conf": "2"})]
+)
+def test_a_layer_that_a_fresh_one_has_replaced_returns_whole_unless_the_container_has_changed(node, key, files):
+    layers = node.locate("/srv/app/_layers/web")
+    write(layers, {"aside-2027-01-04-120000/files/app/note": "1"})
+    (layers / "aside-2027-01-04-120000/key").symlink_to("a b c")
+    (layers / "current/key").symlink_to(key)
+    assert stage(node, [FILES], "/") == files

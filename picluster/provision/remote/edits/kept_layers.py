@@ -21,6 +21,7 @@ from picluster.provision.remote.node import Node
 
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 KIND = "outside-volumes"
+ASIDE_PREFIX = "aside-"
 Destinations = Mapping[str, Optional[str]]  # noqa: UP045  Python 3.9 evaluates this
 
 
@@ -43,19 +44,32 @@ def find_layers(
     for path, files, parent in found:
         destinations = layers.get(path.parent.name, {})
         if targets := {_find_target(name, destinations) for name, _ in list_files(files)}:
-            folders = sorted(filter(None, map(destinations.get, targets)))
+            is_whole = path.name.startswith(ASIDE_PREFIX) and _has_current_key(path)
+            folders = sorted(filter(None, map(destinations.get, targets | {"/"} if is_whole else targets)))
             piece = {"volume": path.parent.name, "kind": KIND, "place": f"{parent}/{path.parent.name}/{path.name}"}
-            yield path, {**piece, "folders": folders, "files": str(files)}
+            yield path, {**piece, "folders": folders, "files": str(files), "is_whole": is_whole}
+
+
+def _has_current_key(layer: Path) -> bool:
+    """Tell whether the layer was written with the image and the settings of the one in use."""
+    try:
+        return (layer / "key").readlink() == (layer.with_name("current") / "key").readlink()
+    except OSError:
+        return False
 
 
 def stage_files(node: Node, piece: Mapping[str, Any], top: Path, incoming: Path, request: Mapping[str, Any]) -> None:
     """Stage a copy of each of the request's `folders`, with the layer's files below its `directory` laid over it.
 
-    Deletions are not repeated. Raises Failure if a file belongs to a mount outside of the volume.
+    Deletions are not repeated. Raises Failure if a file belongs to a mount outside of the volume. A layer that `is_whole`
+    replaces the present one instead, unless a directory is chosen.
     """
     folders = request["folders"]
     destinations = request["layers"][piece["volume"]]
     incoming.mkdir()
+    if piece["is_whole"] and request["directory"] == "/" and folders == [destinations["/"]]:
+        _copy(node, Path(piece["files"]), incoming / "0")
+        return
     for number, folder in enumerate(folders):
         _copy(node, locate_in_volume(top, folder), incoming / str(number))
     for name in _list_entries(Path(piece["files"])):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Sequence
+from itertools import count
 from pathlib import Path
 
 from picluster.runtime.rules.layer_choice import (
@@ -18,9 +20,9 @@ from picluster.runtime.rules.layer_choice import (
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.folders import open_folder, read_link, remove_tree, replace_link
 from picluster.runtime.system.mounts.kernel import forbid_links
-from picluster.runtime.system.notes import say
+from picluster.runtime.system.notes import read_text, remove_file, say
 from picluster.runtime.system.programs import run
-from picluster.services.layers.places import SET_ASIDE
+from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, BY_OWNER, FRESH_REQUESTS, SET_ASIDE
 
 MANAGED = "managed"
 PIN = "layers"
@@ -42,6 +44,8 @@ def open_layers(container: NewContainer, folder: str) -> None:
         forbid_links(layers := container.pins / PIN)
         if not os.path.isdir(f"{layers}/{CURRENT}"):
             _adopt_local_layer(container.name, layers)
+    else:
+        remove_file(f"{FRESH_REQUESTS}/{container.name}")
 
 
 def _adopt_local_layer(name: str, layers: str) -> None:
@@ -69,10 +73,35 @@ def begin_layer(layers: str, key: str) -> str:
 
 
 def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequence[str]) -> None:
-    """Make `current` the layer of this image and these settings."""
+    """Make `current` the layer of this image and these settings, or an empty one if that is requested."""
     files = (Path(word.partition("=")[2]) for word in podman_words if word.startswith("--env-file="))
     settings = digest_settings(unit_settings, os.environb, map(Path.read_bytes, files))
     layers = container.pins / PIN
+    _follow_key(container, layers, settings)
+    if os.path.exists(request := f"{FRESH_REQUESTS}/{container.name}"):
+        if name := _start_fresh(layers, read_text(request).strip() or BY_OWNER):
+            say(f"{container.name} starts on a fresh layer. Its earlier one is kept as {name}: picluster services kept")
+        remove_file(request)
+
+
+def _start_fresh(layers: str, reason: str) -> str:
+    """Return the new name of the current layer, or nothing if that is empty."""
+    current = f"{layers}/{CURRENT}"
+    if not os.listdir(f"{current}/files"):
+        return ""
+    first = ASIDE_PREFIX + time.strftime(ASIDE_TIME, time.gmtime())
+    names = (first if number == 1 else f"{first}-{number}" for number in count(1))
+    name = next(name for name in names if not os.path.lexists(f"{layers}/{name}"))
+    draft = begin_layer(layers, read_link(f"{current}/key"))
+    replace_link(f"{current}/reason", reason)
+    os.rename(current, f"{layers}/{name}")
+    os.rename(draft, current)
+    with open_folder(layers) as folder:
+        folder.sync()
+    return name
+
+
+def _follow_key(container: NewContainer, layers: str, settings: str) -> None:
     current = f"{layers}/{CURRENT}"
     current_key = read_link(f"{current}/key")
     if is_layer_for(current_key, container.image, settings):
