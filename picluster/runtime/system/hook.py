@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+from contextlib import chdir
 from typing import Any
 
 from picluster.runtime.system.layers.overlay import mount_layer
@@ -19,10 +20,14 @@ from picluster.services.containers.places import INTERNAL, NAME_SERVER, NAMES, U
 
 
 def run_hook(*jobs: str) -> int:
-    """The jobs are "layer" and "network"."""
+    """The jobs are "layer", "network" and "workdir". The others include the last."""
     configuration = json.loads(sys.stdin.buffer.read())
     words = read_command_line(os.getppid())
     name = next((word.removeprefix("--name=") for word in words if word.startswith("--name=")), "")
+    try:
+        _create_working_directory(configuration)
+    except OSError as error:  # Podman fails next, unless a mount has the directory
+        log_with_tag("picluster-layers", f"the working directory of {name} cannot be created: {error}")
     if "layer" in jobs:
         try:
             configuration["root"]["path"] = mount_layer(name, configuration["root"]["path"])
@@ -41,6 +46,18 @@ def run_hook(*jobs: str) -> int:
     with open(sys.stdout.fileno(), "w", encoding="ascii", closefd=False) as output:
         output.write(json.dumps(configuration, separators=(",", ":")))
     return 0
+
+
+def _create_working_directory(configuration: dict[str, Any]) -> None:
+    """Docker creates a missing one. Podman fails instead, and looks for it only in its own overlay, after this hook."""
+    if (path := configuration.get("process", {}).get("cwd", "/")) == "/":
+        return
+    with chdir("/"):
+        os.chroot(configuration["root"]["path"])  # the image's links then mean what they mean in the container
+        try:
+            os.makedirs(os.path.realpath(os.path.join("/", path)), 0o755, exist_ok=True)
+        finally:
+            os.chroot(".")
 
 
 def _describe_network(configuration: dict[str, Any]) -> ContainerNetwork:

@@ -135,6 +135,8 @@ def _choose_hook(words: Sequence[str], *, has_layer: bool) -> list[str]:
     with suppress(ValueError):
         other_words.remove(f"--hooks-dir={HOOKS}")
         jobs.append("network")
+    if not jobs and any(word.startswith("--workdir=") for word in words):
+        jobs.append("workdir")
     if not jobs:
         return other_words
     folder = f"{OWN_HOOKS}/{'-'.join(jobs)}"
