@@ -45,6 +45,8 @@ def test_the_file_explains_each_key():
         ("ghcr.io/home-assistant/raspberrypi4-64-homeassistant:stable", "home-assistant", "home-assistant"),
         ("homeassistant/aarch64-homeassistant", "home-assistant", "home-assistant"),
         ("ghcr.io/home-assistant/aarch64-homeassistant-base", "", ""),
+        ("ghcr.io/mpgirro/docker-pihole-unbound:2026.05.0", "pihole", "pihole"),
+        ("ekofr/pihole-exporter", "", "pihole"),
         ("grafana/agent", "", ""),
         ("timescale/timescaledb-ha:pg17", "", "postgres"),
     ],
