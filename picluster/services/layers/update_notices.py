@@ -1,9 +1,10 @@
-"""Tells the owner when an update leaves more than caches behind in a container's layer. That blocks nothing."""
+"""Tells the owner when an update leaves more than caches, or much, behind in a container's layer. That blocks nothing."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
@@ -11,6 +12,7 @@ from picluster.provision.versions import PartKind, VersionChange
 from picluster.services.layers.usage import DirectoryUsage, find_main_directory, make_printable
 
 MOST_DIRECTORIES = 3
+LARGE_BYTES = 250 * MEGABYTE
 
 
 def list_recreated_services(versions: Iterable[VersionChange]) -> list[Service]:
@@ -51,4 +53,11 @@ def describe_left_files(service: Service, usage: Sequence[DirectoryUsage]) -> It
         yield (
             f"{service.name} is recreated, as in Compose, leaving behind {format_size(total_bytes)} outside its mounts, "
             f"in {places}. To keep a directory, mount it"
+        )
+    all_sizes = {one.path: one.bytes for one in usage}
+    if (layer_bytes := sum(all_sizes.values())) - total_bytes >= LARGE_BYTES:
+        yield (
+            f"{service.name} has {format_size(layer_bytes)} outside its mounts, most of it in "
+            f"{make_printable(find_main_directory(all_sizes))}. That stays in its volume until the next update, and what "
+            "the new container writes is copied to each replica and backup"
         )

@@ -64,6 +64,12 @@ def test_an_update_names_what_it_leaves_behind_unless_it_is_a_cache_or_gets_a_mo
     assert [place in notice and "7 bytes" in notice for notice in notices] == [True] * bool(place)
 
 
+def test_an_update_names_a_large_layer_that_each_start_writes(tmp_path):
+    usage = measure(tmp_path, {"/app/www/program": (700 * MB, STARTED_S + 1), "/run/a": (MB, NOW_S)})
+    [notice] = describe_left_files(read(tmp_path).services[0], usage)
+    assert "701 MB outside its mounts, most of it in /app/www." in notice
+
+
 @pytest.mark.parametrize(
     ("files", "keys", "advice"),
     [
