@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import math
 import os
 import re
 import shlex
@@ -18,6 +19,7 @@ from tests.zoo.web import png
 
 ADDRESS, KEEP_S, PATIENCE_S = "10.77.0.61", 10, 240.0
 PICTURE = png(bytes(range(0, 250, 5)))
+TEMPORARY_FOLDERS = ("tmp", "var/tmp", "run", "var/run")
 RESULTS = "ZOO_RESULTS"
 """The variable that names a folder for them."""
 
@@ -72,12 +74,14 @@ class Story:
         return f"✓ {self.name}: {self.successor} takes over: rehearsed"
 
     def use(self):
+        """Its figure is what the app's layers then hold in temporary directories."""
         self.until(lambda: self.app.ask(self.app.ready) is not None)
         with self.stage.world.controller.enter():
             self.app.prepare(self)
             self.app.write("spring")
             self._download = self.app.upload(PICTURE)
         self.reads("spring")
+        return f"✓ {math.ceil(self.count_temporary_bytes() / 1_000)} kB"
 
     def rehearse(self):
         """With its real data. The copies that arrive meanwhile count as written too."""
@@ -170,6 +174,20 @@ class Story:
         self.stage.settled(
             *(view.name for view in self.stage.settled(most_s=PATIENCE_S).services), nodes=PIS, most_s=PATIENCE_S
         )
+
+    def count_temporary_bytes(self):
+        pi = self.stage.pi(self.holder)
+        patterns = "/srv/*/_layers/*/current/files /var/lib/picluster-layers/*/_layers/*/current/files"
+        layers = pi.run("sh", "-c", f"ls -d {patterns} 2>/dev/null || :").split()
+        assert layers
+        sizes = {}
+        for layer in layers:
+            for line in pi.run("find", layer, "-ignore_readdir_race", "-type", "f", "-printf", "%s %P\\n").splitlines():
+                size, _, path = line.partition(" ")
+                if path.startswith(tuple(f"{folder}/" for folder in TEMPORARY_FOLDERS)):
+                    sizes[f"{Path(layer).parts[-3]}:/{path}"] = int(size)
+        print(f"temporary files: {sum(sizes.values())} bytes", sorted(sizes.items(), key=lambda pair: -pair[1])[:5])
+        return sum(sizes.values())
 
     def written_mb(self, name):
         self.stage.pi(name).run("sync", "--file-system", f"/var/lib/picluster-volumes/{self.name}", "/")
