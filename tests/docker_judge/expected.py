@@ -18,8 +18,8 @@ OTHERWISE = {
 }
 UNREACHED = {("device", "broadcast"): Difference.NO_BROADCASTS, ("device", "IPv6"): Difference.NO_IPV6}
 """The callers and ways that get through only under Docker (`tests.machines.reach`)."""
-UNSEEN = {Difference.JOBS_RUN_AGAIN, Difference.SHARES, Difference.TEMPORARY_FILES}
-"""Docker has no takeover, and its machine no file server. `tests.machines.layers` compares the containers' files."""
+UNSEEN = {Difference.JOBS_RUN_AGAIN, Difference.SHARES, Difference.DEVICE_NUMBERS, Difference.INIT_SYSTEMS}
+"""Docker has no takeover, and its machine no file server. No image of the comparison has an init system or runs `du`."""
 
 
 def expected(of_docker):

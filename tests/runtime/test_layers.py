@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from picluster.apps.moves.layers.requests import COPY_INTO_LAYER
+from picluster.inventory.images.known_images import find_known_image
 from picluster.services.files.system.container_side import LAYER_OPTION
-from picluster.services.layers.places import DISPOSABLE, STORED_TARGET, TEMPORARY_PATHS
+from picluster.services.layers.places import DISPOSABLE, STORED_TARGET
 from tests.podman import OWNER, own_podman
 
 pytestmark = [
@@ -25,7 +26,7 @@ image = "app:1"
 run = "everywhere"
 command = ["sh", "-e", "/do"]
 environment = {{ MODE = "{mode}" }}
-options = ["--env-file={place}/secrets"]
+options = ["--env-file={place}/secrets", {options}]
 volumes = ["{place}/do:/do:ro", "data/_layers/app:{target}", {mounts}]
 """
 
@@ -39,11 +40,12 @@ class App:
         (podman.place / "secrets").write_text("A=1\nB=2\n")
         podman.script.stand_in("logger", 'echo "$*" >&2')
 
-    def run(self, line, mode="a", mounts=""):
+    def run(self, line, mode="a", mounts="", options=""):
         """Starts the container, which runs the line and ends."""
         place = self.podman.place
         (place / "do").write_text(f'for name in $(/busybox --list); do alias "$name=/busybox $name"; done\n{line}\n')
-        return self.podman.start(SECTIONS.format(place=place, mode=mode, mounts=mounts, target=STORED_TARGET), self.image)
+        sections = SECTIONS.format(place=place, mode=mode, mounts=mounts, options=options, target=STORED_TARGET)
+        return self.podman.start(sections, self.image)
 
     def list_layers(self):
         return sorted(path.name.partition("-")[0] for path in self.layers.iterdir())
@@ -94,7 +96,7 @@ def test_a_layer_of_another_architecture_is_never_used_and_outlasts_updates(app)
 
 def test_excluded_directories_are_not_in_the_volume(app):
     write = "for path in {}; do mkdir -p $path; ls $path; echo 1 >$path/big; done"
-    paths = (*TEMPORARY_PATHS, "/data/db", "/app/one.cache")
+    paths = ("/data/db", "/app/one.cache")
     app.run(f"{write.format(' '.join(paths))}; chown 7 /app/one.cache; echo 1 >/app/two.cache")
     app.podman.script.write(f"{DISPOSABLE[1:]}/app", "/data/db\n/app/*.cache\n/missing\n")
     for _ in range(2):
@@ -109,7 +111,48 @@ def test_a_known_directory_is_left_out_from_the_first_start(app):
     assert list(app.volume.rglob("big")) == []
 
 
-def test_cp_can_tell_the_layer_from_the_temporary_directories(app):
+def test_the_temporary_directories_are_in_the_layer_and_are_no_mounts(app):
+    folders = "/run /var/run /tmp /var/tmp"
+    app.run(f"mkdir -p {folders}")
+    app.run(f"for path in {folders}; do mkdir $path/app; echo $path >$path/app/note; mkfifo $path/app/pipe; done")
+    assert app.run(f"for path in {folders}; do test -p $path/app/pipe; cat $path/app/note; done").split() == folders.split()
+    assert len(list(app.layers.glob("current/files/**/app/note"))) == 4
+    points = {line.split()[1] for line in app.run("cat /proc/mounts").splitlines()}
+    assert {point for point in points if point.startswith(tuple(folders.split()))} <= {"/run/.containerenv", "/run/secrets"}
+
+
+def test_podman_mounts_a_tmpfs_for_an_init_system(app):
+    app.run("mkdir -p /sbin /tmp; printf '#!/busybox sh\\n/busybox cat /proc/mounts' >/sbin/init; chmod +x /sbin/init")
+    (app.layers / "current/key").unlink()
+    (app.layers / "current/key").symlink_to(f"any {app.image} any")
+    rows = map(str.split, app.run(":", options='"--entrypoint=/sbin/init"').splitlines())
+    assert {"tmp", "run"} <= {row[1][1:] for row in rows if row[2] == "tmpfs"}
+
+
+def test_the_cache_of_nginx_proxy_manager_keeps_its_owner(app):
+    paths = find_known_image("jc21/nginx-proxy-manager").disposable
+    app.podman.script.write(f"{DISPOSABLE[1:]}/app", "\n".join(paths))
+    start = """mkdir -p /var/lib/nginx/cache/public /var/cache/nginx/proxy_temp; chmod -R 777 /var/cache/nginx
+        [ $(stat -c %u /var/lib/nginx) = 7 ] || chown -R 7 /var/lib/nginx
+        stat -c %u /var/lib/nginx/cache/public; stat -c %a /var/cache/nginx/proxy_temp"""
+    assert [app.run(start).split() for _ in range(2)] == [["7", "777"]] * 2
+
+
+def test_a_missing_working_directory_is_created(app):
+    for expected in ("1", "11"):
+        assert app.run("pwd; printf 1 >>note; cat note", options='"--workdir=/new/place"').split() == [
+            "/new/place",
+            expected,
+        ]
+
+
+def test_it_is_created_without_a_layer_too(app):
+    sections = '[services.bare]\nimage = "app:1"\nrun = "everywhere"\ncommand = ["pwd"]\noptions = ["--workdir=/new"]\n'
+    assert app.podman.start(sections, app.image) == "/new\n"
+
+
+def test_cp_can_tell_the_layer_from_the_disposable_directories(app):
+    app.podman.script.write(f"{DISPOSABLE[1:]}/app", "/data/db\n")
     rows = [line.split() for line in app.run("cat /proc/mounts").splitlines()]
     assert [row[1] for row in rows if LAYER_OPTION.decode() in row[3].split(",")] == ["/"]
 

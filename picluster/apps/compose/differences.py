@@ -9,8 +9,12 @@ from enum import Enum
 class Difference(Enum):
     """What happens here and why, and what the owner can do about it."""
 
-    TEMPORARY_FILES = (
-        "/tmp, /var/tmp and /run are mount points and are reset at each start",  # noqa: S108  this is no path
+    DEVICE_NUMBERS = (
+        "outside a container's mounts, files and directories have different device numbers, so du -x counts no files",
+        "Leave out -x",
+    )
+    INIT_SYSTEMS = (
+        "a container whose command is systemd or /sbin/init gets an empty /tmp and /run at each start (tmpfs)",
         "Store persistent data elsewhere",
     )
     NO_RESTART_KEY = (

@@ -23,10 +23,8 @@ BY_OWNER = "owner"
 BY_REHEARSAL = "rehearsal"
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
-TEMPORARY_PATHS = ("/tmp", "/run", "/var/tmp", "/var/run")  # noqa: S108  these are paths in containers
-"""These are in no layer."""
 DISPOSABLE = "/var/lib/picluster/disposable"
-"""For each container, further directories that are left out of its layer: one pattern on each line."""
+"""For each container, the directories that are left out of its layer: one pattern on each line."""
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 """For each container, the layers that only this node has:
 

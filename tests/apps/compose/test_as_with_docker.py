@@ -18,6 +18,7 @@ from picluster.services.containers.name_server import NAMES, add_name_server
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
 from tests.docker_judge import docker, expected, story
+from tests.podman import settings_of
 from tests.support.tables import cases
 
 SETTINGS = {"Volumes": {"/www": {}, "/www/uploads": {}}, "Healthcheck": {"Test": ["CMD", "ask"], "Interval": 300 * 10**9}}
@@ -138,9 +139,10 @@ def test_add_says_the_differences_that_the_files_of_the_comparison_show(tmp_path
     )
     desk = Desk(tmp_path).write({"home.toml": HOME + apps, "sees/.env": "REGISTRY=a", "lives/.env": "REGISTRY=a"})
     said = desk.warnings() + str([note.wrong for app in apps_of(read_inventory(desk.path)).values() for note in app.changed])
-    general = {Difference.TEMPORARY_FILES, Difference.NEW_FOLDERS, Difference.FREE_SPACE, Difference.NO_MKNOD}
+    general = {Difference.DEVICE_NUMBERS, Difference.NEW_FOLDERS, Difference.FREE_SPACE, Difference.NO_MKNOD}
     assert {one for one in Difference if one.description not in said} == general | {
         Difference.SHARES,
+        Difference.INIT_SYSTEMS,
         Difference.EARLY_CHECKS,
         *expected.UNREACHED.values(),
     }
@@ -162,9 +164,8 @@ def test_the_only_container_of_an_app_knows_its_own_names(tmp_path):
     service = desk_with(tmp_path, "restart: always").services()["news-web"]
     network = service.container.network
     assert {host.name: host.address for host in network.all_hosts} == dict.fromkeys(("web", "news-web-1"), network.address)
-    assert f" --ip={network.address} --add-host=web:{network.address} " in format_container_unit(
-        service, service.container, "id"
-    )
+    words = settings_of(format_container_unit(service, service.container, "id")).podman
+    assert f" --ip={network.address} --add-host=web:{network.address} " in " ".join(words)
 
 
 @pytest.mark.parametrize("line", ['network = "host"', 'options = ["--network=lan"]'])

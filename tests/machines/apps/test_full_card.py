@@ -48,8 +48,9 @@ def read_diagnosis(owner):
 @fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_a_full_card_names_its_cause_and_is_cleaned(stage):
     owner, registry = add(stage, hog=COMPOSE, beside=COMPOSE)
-    with (stage.desk / "home.toml").open("a") as inventory:
-        inventory.write('[backup]\nto = "pi3"\n')
+    inventory = stage.desk / "home.toml"
+    text = inventory.read_text().replace("[apps.hog]\n", '[apps.hog]\ndisposable = ["/tmp"]\n')
+    inventory.write_text(f'{text}[backup]\nto = "pi3"\n')
     pi = stage.pi("pi1")
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes --no-rehearsal", 0)

@@ -26,9 +26,12 @@ KEEP_S = 4
 CONTAINERS = (("diary", "web"), ("diary", "cache"), ("solo", "solo"))
 """Only `web` has a mount, so the app `solo` has none."""
 START = (
-    'test "$$MODE" != broken || exit 1; test -e /first || echo "$$MODE" >/first; echo $$$$ >/tmp/pid; serve 80; exec idle'
+    'test "$$MODE" != broken || exit 1; test -e /first || { mkdir -p /run/app /var/tmp; echo "$$MODE" >/first; }; '
+    "echo $$$$ >/run/app/pid || exit 1; serve 80; exec idle"
 )
-RUNTIME_PATHS = "/proc /sys /dev /tmp /run /etc/hosts /etc/hostname /etc/resolv.conf /etc/mtab /.dockerenv"
+RUNTIME_PATHS = (
+    "/proc /sys /dev /run/.containerenv /run/secrets /etc/hosts /etc/hostname /etc/resolv.conf /etc/mtab /.dockerenv"
+)
 LIST = f"""cd /; prune=; for path in {RUNTIME_PATHS}; do prune="$prune -path $path -prune -o"; done
 busybox find /* $prune -print | sort | while read -r path; do
     if [ -L "$path" ]; then echo "$path -> $(readlink "$path")"
@@ -36,6 +39,7 @@ busybox find /* $prune -print | sort | while read -r path; do
     else echo "$(stat -c '%n %u:%g %a' "$path") $(md5sum <"$path")"; fi
 done"""
 FOLDERS = ("/", "/etc", "/scratch", "/log", "/data", "/files", "/www", "/www/a b", "/var/cache", "/opt/deep/er")
+FOLDERS += ("/tmp", "/var/tmp", "/run/lock")  # noqa: S108  in containers
 NAMES = ("one", "two.db", "of-image", "é $x")
 STEPS = ("restart", "crash", "cut", "edit", "edit", "failed_edit", "rollback", "restore", "cut")
 

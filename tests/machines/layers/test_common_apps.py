@@ -99,7 +99,5 @@ def test_a_month_brings_no_alarm_and_no_question(stage):
         assert "no container writes much outside its mounts" in " ".join(owner.asks("doctor --all").split())
         assert json.loads(owner.asks("services kept --json", 0))["kept"] == []
         holder = stage.pi(snapshot.services[0].runs_on[0])
-        assert (
-            holder.run("find", "/var/lib/picluster-layers/home/_layers", "-name", "pihole.log*", "-o", "-name", "sess_*")
-            == ""
-        )
+        find = ("find", "/var/lib/picluster-layers/home/_layers", "-name")
+        assert (holder.run(*find, "pihole.log*"), len(holder.run(*find, "sess_*").split())) == ("", DAYS)

@@ -1,6 +1,7 @@
 """Finds and removes containers on a full card, where Podman cannot even open its database.
 
-Podman's own *layer* has the files that are in no volume: those in `/tmp` and the like. Each start makes a new, empty one.
+Podman's own *layer* has the files that are in no volume: those in disposable directories, or all of a container that keeps
+no layer. Each start makes a new, empty one.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Mounts a container's layer as the upper directory of a second overlay, on the one that Podman has made.
 
-Only the container keeps that mounted, so a killed one holds no volume open. Excluded directories lead past it into Podman's
-overlay, which ends with the container.
+Only the container keeps that mounted, so a killed one holds no volume open. Disposable directories lead past it into
+Podman's overlay, which ends with the container. No others do: images expect their files to be kept or reset as a whole.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from picluster.runtime.system.mounts.kernel import bind, mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import read_text
 from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import DISPOSABLE, TEMPORARY_PATHS
+from picluster.services.layers.places import DISPOSABLE
 
 OPTIONS = "upperdir=files,workdir=work,index=off,metacopy=off,redirect_dir=off,xino=off"
 """These allow the image to lie elsewhere on each node, and Docker to use the same directory."""
@@ -57,7 +57,7 @@ def _find_below(root: str, path: str, *, create: bool = False) -> Folder | None:
 def _list_excluded_paths(name: str, image_root: str, files: str) -> list[str]:
     """Return the paths that may be directories to leave out. One whose pattern ends with a slash is created."""
     paths: set[str] = set()
-    for pattern in (*TEMPORARY_PATHS, *read_text(f"{DISPOSABLE}/{name}").splitlines()):
+    for pattern in read_text(f"{DISPOSABLE}/{name}").splitlines():
         if pattern.endswith("/") and (folder := _find_below(image_root, pattern, create=True)):
             folder.close()
         if relative_pattern := pattern.strip("/"):

@@ -19,11 +19,12 @@ from picluster.core.model.services import Service
 from picluster.inventory.apps import list_disposable_paths
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.services.layers.places import TEMPORARY_PATHS
 from picluster.services.volume_data.incoming_data import INCOMING
 
 RUNTIME_PATHS = ("/dev", "/proc", "/sys", "/.dockerenv", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf")
 """Docker and Podman mount these."""
+PODMAN_PATHS = ("/run/.containerenv", "/run/podman-init")
+"""Podman's mount points stay in a layer as empty files. Under Docker, programs would take them for signs of Podman."""
 
 
 @frozen_dataclass
@@ -43,7 +44,7 @@ def plan_layers(inventory: Inventory, moving: MovingApps, host: DockerHost) -> d
             service = services[name]
             if service.layer and part not in app.without and (container := project.container_of(part)):
                 volume, folder = service.locate_layer_files()
-                excluded = (*TEMPORARY_PATHS, *list_disposable_paths(inventory, service))
+                excluded = (*PODMAN_PATHS, *list_disposable_paths(inventory, service))
                 pair = FolderPair(folder, find_upper_directory(host, container), tuple(path.strip("/") for path in excluded))
                 layers.setdefault(volume, []).append(MovingLayer(service, container, pair))
     return layers
