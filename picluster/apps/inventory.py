@@ -40,12 +40,13 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     from picluster.apps.needs import list_app_needs  # noqa: PLC0415  as above
     from picluster.services.containers.name_server import GATEWAY  # noqa: PLC0415  as above
     from picluster.services.links.calls import list_links  # noqa: PLC0415  as above
+    from picluster.services.links.machine_ports import LOOPBACK_NAMES  # noqa: PLC0415  as above
     from picluster.services.links.peers import get_network  # noqa: PLC0415  as above
 
     for link in (link for link in list_links(inventory) if not link.works):
         problem = f"{link.caller.name} cannot reach {link.target} because links need IPv4 and the default container network"
         fix = f"Publish that port of {link.callee.app}, and call it at its floating address"
-        if any(ports.at == GATEWAY for ports in get_network(link.callee).unmanaged_ports):
+        if link.host in LOOPBACK_NAMES or any(ports.at == GATEWAY for ports in get_network(link.callee).unmanaged_ports):
             problem = f"{link.caller.name} cannot reach {link.target}, which is open only to containers on the same Pi"
             fix = f'Set address = "{link.callee.address}" in [apps.{link.caller.app}]'
         root.findings.warn(("apps", link.caller.app, "compose"), problem, fix)

@@ -66,6 +66,7 @@ COVERED = {
     "moves/test_old_side": "apps/moves",
     "moves/test_files_beside_the_volumes": "apps/moves controller/edits",
     "moves/test_interrupted_moves": "apps/moves",
+    "moves/test_media_stack": "apps/mounts apps/links services/links",
     "moves/test_moving_in": "apps/moves",
     "moves/test_old_docker": "apps/moves",
     "moves/test_one_pi_becomes_three": "apps/moves apps/routes",

@@ -31,6 +31,7 @@ from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import can_survive_node_failure, describe_survival, find_app_needs
 from picluster.services.links.calls import list_distant_partners
+from picluster.services.links.machine_ports import describe_localhost
 
 TEMPORARY_FILES = ("reset at each start", "/tmp, /var/tmp, /run")  # noqa: S108  this is no path
 
@@ -84,6 +85,7 @@ def add_app(
         *describe_mounts(decision for decision in planned.folders.decisions if decision.needs_attention),
         *describe_route_decisions(planned.sites.decisions),
         *describe_notes_of_one_app(planned),
+        *describe_localhost(after, [name]),
         *images.describe_unchecked_images(),
         verdict,
     )

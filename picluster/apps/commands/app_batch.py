@@ -190,6 +190,7 @@ def _measure_footprint(project: ComposeProject, name: str, facts: AppFacts, inve
 def _list_traits(imported: ConvertedProject, project: str, folders: OldFolders) -> Iterator[Trait]:
     group = folders.find_partners(project)[0]
     yield "group", group
+    yield "neighbours", folders.find_neighbours(project)[0]
     yield from (("network", network) for network in imported.networks)
     yield from (("folder", share) for service in imported.services for share in service.shares)
     yield from (("folder", volume.origin) for volume in imported.volumes if volume.origin.startswith("/"))

@@ -33,9 +33,10 @@ def propose_address_and_nodes(
     Raises PiclusterError if the app needs a folder of a node on which the apps at its address do not run. `preset_answers`,
     the values of `--set`, win over proposals, and are all included in the result.
     """
-    shared_address = folders.address or (
-        "" if "address" in preset_answers or folders.node else _find_proxy_address(inventory, imported)
-    )
+    shared_address = folders.address
+    if not (shared_address or "address" in preset_answers or folders.node):
+        shared_address = "" if "nodes" in preset_answers else folders.neighbour_address
+        shared_address = shared_address or _find_proxy_address(inventory, imported)
     answers = {}
     if shared_address:
         answers["address"] = shared_address

@@ -113,7 +113,7 @@ def plan_app(
         keys |= _build_volume_keys(keep, presets.get("size", ""), data_bytes or 0, imported)
     renamed = _rename_clashing_folders(imported) | folders.folders
     extras = {"shares": shares, "volumes": places, "folders": renamed, "main": main, "leave_out": list(project.left_out)}
-    keys |= {key: value for key, value in (extras | {"url": facts.url}).items() if value}
+    keys |= {key: value for key, value in (extras | _build_link_keys(imported, facts)).items() if value}
     sections = _format_sections(name, keys, facts.images)
     edited_text = folders.edit_other_apps(remove_services(text, replaced.values()), str(path))
     new_text = append_checked_sections(edited_text, str(path), sections)
@@ -156,6 +156,12 @@ def _build_conversion_target(
         subnet=inventory.subnet,
         address=presets.get("address", ""),
     )
+
+
+def _build_link_keys(imported: ConvertedProject, facts: AppFacts) -> dict[str, object]:
+    """An app on the host network keeps its `localhost`. For a machine with an address, `old_address` says that."""
+    calls_localhost = not facts.machine_address and any(service.host_network for service in imported.services)
+    return {"url": facts.url, "calls": ["localhost"] * calls_localhost}
 
 
 def _build_volume_keys(keep: str, preset_size: str, data_bytes: int, imported: ConvertedProject) -> dict[str, str]:

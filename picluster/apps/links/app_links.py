@@ -16,6 +16,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container, Links
 from picluster.inventory.value_reader import Table, quote_value
 from picluster.services.containers.name_server import GATEWAY
+from picluster.services.links.machine_ports import GATEWAY_NAME, LOOPBACK_NAMES
 from picluster.services.links.peers import DOCKER_GATEWAY, can_be_called
 
 CALL = re.compile(r"\w[\w.-]*(?::[1-9]\d{0,4})?", re.ASCII)
@@ -78,7 +79,7 @@ def link_apps(apps: Sequence[LinkedApp]) -> None:
     """
     app_counts = Counter(network for app in apps for network in {network for network, _ in app.imported.hosts})
     shared_networks = {network for app in apps for network in app.imported.networks if app_counts[network] > 1}
-    if not shared_networks and not any(app.keys.old_address for app in apps):
+    if not shared_networks and not any(app.keys.old_address or app.keys.calls for app in apps):
         return
     for app in apps:
         other_apps = [other for other in apps if other is not app]
@@ -94,7 +95,7 @@ def link_apps(apps: Sequence[LinkedApp]) -> None:
             names = (host for host, address in app.hosts.items() if address == service.network.address)
             links = Links(
                 tuple(host for host in names if host[0] in shared_networks),
-                _find_calls(text, reachable_names, machines),
+                tuple(dict.fromkeys((*_find_calls(text, reachable_names, machines), *_list_machine_calls(app, service)))),
                 app.keys.old_address,
                 app.keys.old_ports if service is first_on_node else (),
             )
@@ -161,6 +162,14 @@ def _find_calls(
         ports = guess_ports(mention, text, machines[mention.host]) if mention.host in machines else [mention.port]
         calls.update((mention.host, port) for port in ports)
     return tuple(sorted(calls - {(host, 0) for host, port in calls if port}))
+
+
+def _list_machine_calls(app: LinkedApp, service: ServiceDraft) -> Iterator[tuple[str, int]]:
+    """Yield the entries of the key `calls` for `localhost` and Docker's gateway."""
+    loopback = LOOPBACK_NAMES if app.containers[service.name].uses_host_network else ()
+    for host, _, port in (call.partition(":") for call in app.keys.calls):
+        if host in loopback or (port and host in (DOCKER_GATEWAY, GATEWAY_NAME)):
+            yield host, int(port or 0)
 
 
 def _add_fixed_hosts(app: LinkedApp, service: ServiceDraft, other_apps: Sequence[LinkedApp]) -> None:

@@ -13,8 +13,9 @@ from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.apps.moves.projects import OldContainer, OldMount, OldProject
 from picluster.core.model.containers import Port, is_within
 from picluster.core.model.inventory import Inventory
-from picluster.inventory.apps import apps_of
-from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.apps import AppSource, apps_of
+from picluster.services.links.machine_ports import LOOPBACK, has_machine_localhost, list_private_ports
+from picluster.services.links.peers import get_links
 
 
 def locate_local_source(project_folder: str, origin: str) -> str:
@@ -24,7 +25,10 @@ def locate_local_source(project_folder: str, origin: str) -> str:
 
 def build_local_project(app: str, folder: str, imported: ConvertedProject) -> OldProject:
     sources = (locate_local_source(folder, volume.origin) for volume in imported.volumes if volume.origin)
-    return _build_project(app, folder, sources, [service.build_spec("") for service in imported.services])
+    ports = [port for service in imported.services for port in service.ports]
+    ranges = (ports for service in imported.services for ports in service.network.unmanaged_ports)
+    ports += [Port(one.number, one.inside, one.protocol, one.at) for one in ranges]
+    return _build_project(app, folder, sources, ports, host_network=any(one.host_network for one in imported.services))
 
 
 def include_apps(folders: OldFolders, inventory: Inventory, new_projects: Sequence[OldProject] = ()) -> OldFolders:
@@ -49,23 +53,29 @@ def include_apps(folders: OldFolders, inventory: Inventory, new_projects: Sequen
         is_placed = any(is_within(mount.source, placed.source) for placed in copied)
         return is_placed or not any(paths_overlap(mount.source, path) for path in left)
 
-    projects = [
-        _build_project(app.name, app.folder, (placed.source for placed in copied if placed.app is app), app.specs)
-        for app in apps
-    ]
+    projects = [_build_placed_project(inventory, app, [one.source for one in copied if one.app is app]) for app in apps]
     for project in new:
         containers = (replace(one, mounts=tuple(filter(is_copied, one.mounts))) for one in project.containers)
         projects.append(replace(project, containers=tuple(containers)))
     return replace(folders, projects=projects, moving=frozenset(project.name for project in projects))
 
 
-def _build_project(app: str, folder: str, sources: Iterable[str], specs: Sequence[ServiceSpec]) -> OldProject:
+def _build_placed_project(inventory: Inventory, app: AppSource, sources: Sequence[str]) -> OldProject:
+    """An app with an old address is from another machine than the Compose files, so its loopback does not count."""
+    services = [service for service in inventory.services if service.app == app.name]
+    local_services = [service for service in services if not get_links(service).old_address]
+    ports = [port for service in services for port in service.ports]
+    private_ports = (port for service in local_services for port in list_private_ports(inventory, service))
+    ports += [Port(port.number, port.number, port.protocol, LOOPBACK) for port in private_ports]
+    return _build_project(app.name, app.folder, sources, ports, host_network=any(map(has_machine_localhost, local_services)))
+
+
+def _build_project(
+    app: str, folder: str, sources: Iterable[str], ports: Sequence[Port], *, host_network: bool
+) -> OldProject:
     """Return a project with one container that stands for all of the app's."""
     mounts = tuple(OldMount(source, "", is_volume=False, is_written=True) for source in sources)
-    ports = [port for spec in specs for port in spec.ports]
-    ranges = (ports for spec in specs if spec.container for ports in spec.container.network.unmanaged_ports)
-    ports += [Port(one.number, one.inside, one.protocol, one.at) for one in ranges]
     container = OldContainer(
         app, app, "", "", "", is_running=True, has_failed=False, restart="", mounts=mounts, exposed=(), settings=""
     )
-    return OldProject(app, folder, (), (replace(container, ports=tuple(ports)),))
+    return OldProject(app, folder, (), (replace(container, ports=tuple(ports), host_network=host_network),))

@@ -167,23 +167,47 @@ class OldFolders:
         """Return this project and all moving projects that share a copied folder with it, directly or by way of others."""
         return self._groups.get(project, [project])
 
+    def find_neighbours(self, project: str) -> Sequence[str]:
+        """Return its partners, and the projects that it may reach or serve at a port of the loopback, with theirs.
+
+        Such a port is closed to the network, so a container on the host network reaches it only on the same node.
+        """
+        return self._neighbourhoods.get(project, [project])
+
     def has_staying_folder(self, project: str) -> bool:
         """Return whether the project mounts a folder of the machine's own disks that is not copied to the Pis."""
         return project in self._tied_to_machine
 
     @cached_property
     def _groups(self) -> dict[str, list[str]]:
-        ports = {
+        return form_groups(self._ports, self._folder_ties)
+
+    @cached_property
+    def _neighbourhoods(self) -> dict[str, list[str]]:
+        """Projects that stay on the machine are left out, since they would take the failover from the others."""
+        tied = {partner for project in self._tied_to_machine for partner in self.find_partners(project)}
+        containers = [(one.name, container) for one in self.projects for container in one.containers]
+        containers = [(name, container) for name, container in containers if name in self.moving and name not in tied]
+        callers = [name for name, container in containers if container.host_network]
+        callees = [name for name, container in containers if any(port.at.startswith("127.") for port in container.ports)]
+        is_needed = any(caller != callee for caller in callers for callee in callees)
+        return form_groups(self._ports, [*self._folder_ties, (*callers, *callees) * is_needed])
+
+    @cached_property
+    def _ports(self) -> dict[str, set[str]]:
+        return {
             project.name: {str(port) for container in project.containers for port in container.ports if port.number}
             for project in self.projects
             if project.name in self.moving
         }
-        ties = (
+
+    @cached_property
+    def _folder_ties(self) -> list[list[str]]:
+        return [
             [use.project for use in uses if use.project in self.moving and self._is_local_folder(use.path)]
             for folder, uses in self._uses_by_folder.items()
             if not self.explain_staying(folder)
-        )
-        return form_groups(ports, ties)
+        ]
 
     @cached_property
     def _tied_to_machine(self) -> set[str]:

@@ -54,6 +54,8 @@ class FolderPlan:
     address: str = ""
     """The address of the apps with which it shares a folder."""
     regrouping: Regrouping | None = None
+    neighbour_address: str = ""
+    """The address of the apps that it calls or serves at a port of the loopback."""
     node: str = ""
     """The only node that may run it."""
     data_bytes: int = 0
@@ -88,8 +90,8 @@ class _Planner:
             for placed in list_placed_folders(inventory, old_folders)
             if old_folders.machine or placed.app.folder != app.folder
         ]
-        ports = (str(port) for service in app.imported.services for port in service.ports)
-        self._regrouping = Regrouping(inventory, ports, app.address)
+        self._ports = [str(port) for service in app.imported.services for port in service.ports]
+        self._regrouping = Regrouping(inventory, self._ports, app.address)
         self._plan = FolderPlan(shares=list(app.shares or ()), regrouping=self._regrouping)
         self._partners = old_folders.find_partners(app.project)
         self._earlier_partners = [self._moved_projects[name] for name in self._partners if name in self._moved_projects]
@@ -108,6 +110,7 @@ class _Planner:
         if self._app.shares is None:
             self._follow_partner_apps()
         self._plan.address = self._regrouping.address
+        self._plan.neighbour_address = self._find_neighbour_address()
         self._report_regrouping()
         return self._plan
 
@@ -373,6 +376,16 @@ class _Planner:
         others = (name for name in self._partners if name != self._app.project and name not in self._moved_projects)
         if old_folders.node and any(map(old_folders.has_staying_folder, others)):
             self._plan.node = old_folders.node
+
+    def _find_neighbour_address(self) -> str:
+        """Nothing says that the app needs these ports, so no other app is edited for them, and no failover given up."""
+        for name in self._old_folders.find_neighbours(self._app.project):
+            if app := self._moved_projects.get(name):
+                choice = Regrouping(self._inventory, self._ports, "")
+                hosts = list_possible_hosts(self._inventory, services_named(self._inventory, app.name)[0])
+                if len(hosts) > 1 and not choice.try_joining([app]):
+                    return choice.address
+        return ""
 
     def _report_regrouping(self) -> None:
         """Add the edits of other apps to the warnings of the first shared folder."""

@@ -80,7 +80,10 @@ class Regrouping:
                 f"Its clients must no longer use {addresses[str(app.specs[0].address)]}."
             )
         for part, place in self._moves.values():
-            yield f"{part.source} of {part.app.name} is now in the volume {place.partition('/')[0]}. up moves its files."
+            yield (
+                f"{part.source} of {part.app.name} is now in the volume {place.partition('/')[0]}. "
+                "To copy its files, up needs both apps on the first Pi in that volume's nodes."
+            )
 
     def _list_leaving_apps(self) -> list[AppSource]:
         return [app for app in apps_of(self._inventory).values() if app.specs[0].address in self._addresses[1:]]

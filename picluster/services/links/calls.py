@@ -8,15 +8,17 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
+from picluster.services.containers.name_server import GATEWAY, has_name_server
+from picluster.services.links.machine_ports import GATEWAY_NAME, LOOPBACK_NAMES, list_gateway_ports, list_localhost_ports
 from picluster.services.links.name_servers import may_span_move
 from picluster.services.links.peers import (
+    DOCKER_GATEWAY,
     MovedPort,
     can_translate,
     find_network_owner,
     get_links,
     get_network,
     list_moved_ports,
-    list_old_addresses,
     list_peers,
 )
 
@@ -54,17 +56,24 @@ def _find_links(inventory: Inventory, caller: Service, moved_ports: Sequence[Mov
     """Yield a link for each host and port in the caller's settings that leads to a container of another app."""
     owner = find_network_owner(inventory, caller)
     peers = {name: peer for peer in list_peers(inventory, owner) for name in peer.names}
-    addresses = {host.name: host.address for host in get_network(owner).hosts}
+    addresses = {GATEWAY_NAME: GATEWAY} if has_name_server(owner) else {}
+    addresses |= {host.name: host.address for host in get_network(owner).hosts}
     for host, number in get_links(caller).calls:
         if peer := peers.get(host):
             has_all_ports = peer.address == get_network(peer.service).address
             has_port = not number or any(port.number == port.inside == number for port in peer.service.ports)
             yield Link(caller, peer.service, host, number, works=bool(peer.address) and (has_all_ports or has_port))
-        for port in moved_ports:
-            is_called = number in port.numbers and addresses.get(host, host) in list_old_addresses(caller, port)
-            if is_called and port.service.app != caller.app:
+        address = addresses.get(host, host)
+        if address in LOOPBACK_NAMES:
+            ports = list_localhost_ports(inventory, owner)
+        elif address in (GATEWAY, DOCKER_GATEWAY):
+            ports = list_gateway_ports(inventory, owner)
+        else:
+            ports = [port for port in moved_ports if port.old_address == address]
+        for port in ports:
+            if number in port.numbers and port.service.app != caller.app:
                 works = can_translate(owner) and port.is_open_to(caller)
-                may_span = addresses.get(host, host) == port.old_address and may_span_move(inventory, caller, port)
+                may_span = address == port.old_address and may_span_move(inventory, caller, port)
                 yield Link(caller, port.service, host, number, port.protocol, works, may_span)
 
 

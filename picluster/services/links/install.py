@@ -17,8 +17,9 @@ from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect
-from picluster.services.containers.name_server import HOST, has_name_server
+from picluster.services.containers.name_server import GATEWAY, HOST, has_name_server
 from picluster.services.containers.places import LINKS
+from picluster.services.links.machine_ports import GATEWAY_NAME
 from picluster.services.links.packet_rules import list_service_rules, select_redirected_ports
 from picluster.services.links.peers import (
     MovedPort,
@@ -99,5 +100,9 @@ def _format_peers(inventory: Inventory, service: Service) -> Iterator[str]:
 
 def _format_ports(inventory: Inventory, service: Service, moved_ports: Sequence[MovedPort]) -> Iterator[str]:
     """Yield the lines of the links file that redirect the service's calls from old Docker addresses to the new ones."""
-    for port, old_addresses in select_redirected_ports(inventory, service, moved_ports):
+    redirected = list(select_redirected_ports(inventory, service, moved_ports))
+    has_name = any(host.name == GATEWAY_NAME for host in get_network(service).all_hosts)
+    if not has_name and any(GATEWAY in old_addresses for _, old_addresses in redirected):
+        yield f"peer {GATEWAY} - {GATEWAY_NAME}"
+    for port, old_addresses in redirected:
         yield f"port {','.join(old_addresses)} {port.new_address} {port.protocol} dport {port.format_numbers()}"

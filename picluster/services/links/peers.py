@@ -36,6 +36,8 @@ class MovedPort:
     number: int
     protocol: str = "tcp"
     count: int = 1
+    is_private: bool = False
+    """Whether they were only for programs on the machine itself."""
 
     @property
     def numbers(self) -> range:
@@ -43,8 +45,8 @@ class MovedPort:
         return range(self.number, self.number + self.count)
 
     def is_open_to(self, caller: Service) -> bool:
-        """Tell whether the caller reaches the ports wherever it runs. Those at the gateway are only for the same node."""
-        return self.new_address != GATEWAY or caller.address == self.service.address
+        """Tell whether the caller reaches the ports wherever it runs. Some are only for the same node."""
+        return not (self.is_private or self.new_address == GATEWAY) or caller.address == self.service.address
 
     def format_numbers(self) -> str:
         """Return the ports as `80`, or as `8000-8010` if there are several."""
@@ -130,13 +132,13 @@ def list_moved_ports(inventory: Inventory) -> list[MovedPort]:
         old_address = get_links(service).old_address
         new_address = old_address and find_held_address(inventory, service)
         if new_address and new_address != old_address:
-            for ports in dict.fromkeys(_list_published_ports(service)):
+            for ports in dict.fromkeys(list_published_ports(service)):
                 place = ports.at or new_address
                 moved_ports.append(MovedPort(service, old_address, place, ports.number, ports.protocol, ports.count))
     return moved_ports
 
 
-def _list_published_ports(service: Service) -> Iterator[PortRange]:
+def list_published_ports(service: Service) -> Iterator[PortRange]:
     """Yield the ports that the service publishes, or published under Docker, except those that only the front door uses."""
     network = get_network(service)
     door_ports = service.container.door_ports if service.container else ()
@@ -150,12 +152,6 @@ def _list_published_ports(service: Service) -> Iterator[PortRange]:
 def can_be_called(ports: PortRange) -> bool:
     """Tell whether other containers may reach these ports by an old address, if only those on the same node."""
     return ports.can_be_redirected or (ports.at == GATEWAY and bool(ports.number))
-
-
-def list_old_addresses(caller: Service, port: MovedPort) -> tuple[str, ...]:
-    """Return the addresses at which the caller may look for the port. On the same machine, its gateway had it too."""
-    was_beside = get_links(caller).old_address == port.old_address
-    return (port.old_address, GATEWAY, DOCKER_GATEWAY) if was_beside else (port.old_address,)
 
 
 def can_translate(service: Service) -> bool:

@@ -51,6 +51,7 @@ def make_plan(folder, projects, moving, listening=None, **earlier):
         ("tcp://me:sesame@mqtt:9001", "mqtt notes", "moves", "mqtt:9001"),
         (OLD, "mqtt notes", "moves", f"{OLD}:1883"),
         ("172.17.0.1:1883", "mqtt notes", "moves", "172.17.0.1:1883"),
+        ("host.docker.internal:1883", "mqtt notes", "moves", "host.docker.internal:1883"),
         ("172.18.0.5:1883", "mqtt notes", "breaks", f"{NEW}:1883"),
         ("mqtt", "mqtt", "breaks", f"{NEW}:1883"),
         ("mqtt:9001", "mqtt", "breaks", ""),
@@ -149,7 +150,7 @@ def test_a_container_in_the_network_of_its_machine(tmp_path):
     )
     assert {decision.old: decision.new for decision in plan.links} == {
         f"{OLD}:8123": f"{OLD}:8123",
-        "localhost:1883": f"{NEW}:1883",
+        "localhost:1883": "localhost:1883",
     }
     assert plan.advice[0].startswith(f"! {file} contains 172.18.0.0/16, a Docker network")
 

@@ -42,6 +42,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.services.containers.limits import parse_megabytes
+from picluster.services.links.machine_ports import describe_localhost
 
 PRINT_MEMORY_USE = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
 
@@ -98,6 +99,7 @@ class DockerSurvey(Survey):
         proposal.text += "".join(f"\n{sections}" for sections in timers.sections.values())
         cron_notes = [*timers.notes, *describe_coming_leftovers(leftovers)]
         proposal.notes[""] = [*self._compose_warnings, *self._describe_skipped_projects(), *cron_notes]
+        proposal.notes[""] = [*proposal.notes[""], *describe_localhost(proposal.inventory, files_by_app)]
         return proposal
 
     def settle_old_address(self, proposal: Proposal, *, asks: bool) -> str:

@@ -28,6 +28,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.images.known_images import read_known_images
+from picluster.services.links.machine_ports import describe_localhost
 
 
 @frozen_dataclass
@@ -206,6 +207,11 @@ class FolderSurvey(Survey):
                 )
                 containers += [replace(container, project=name) for container in imported.labelled]
         self._routes = read_routes(containers)
+
+    def propose(self, project_names: Sequence[str]) -> Proposal:
+        proposal = super().propose(project_names)
+        proposal.notes[""] = list(describe_localhost(proposal.inventory, [app.name for app in proposal.apps]))
+        return proposal
 
     def _open_project(self, project_name: str) -> tuple[ComposeProject, AppFacts]:
         """Return the Compose files in the subfolder of this name, and empty facts, since no Docker is asked."""
