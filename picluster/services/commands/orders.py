@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -44,10 +44,13 @@ def run(order: str, options: OrderOptions) -> int:
     from picluster.provision.commands.chosen_nodes import open_inventory  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.commands.console import choose_watcher  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.commands.ssh_session import open_session  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.services.health.readiness_wait import fetch_last_lines  # noqa: PLC0415  as above
 
     path, inventory = open_inventory(options.inventory)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
-        return give_order(Cluster(session.pool, inventory), inventory, order, options.services, dry_run=options.dry_run)
+        cluster = Cluster(session.pool, inventory)
+        fetch_lines = partial(fetch_last_lines, cluster)
+        return give_order(cluster, inventory, order, options.services, dry_run=options.dry_run, fetch_lines=fetch_lines)
 
 
 def _read_node_inventory() -> Inventory | None:
@@ -58,7 +61,15 @@ def _read_node_inventory() -> Inventory | None:
         return None
 
 
-def give_order(agents: Agents, inventory: Inventory | None, order: str, targets: Sequence[str], *, dry_run: bool) -> int:
+def give_order(
+    agents: Agents,
+    inventory: Inventory | None,
+    order: str,
+    targets: Sequence[str],
+    *,
+    dry_run: bool,
+    fetch_lines: Callable[[str, str], Sequence[str]] = lambda _node, _unit: (),
+) -> int:
     """Start, stop or restart each of these apps and services, wait for it, and print the result.
 
     Returns the worst exit code. A dry run only prints what it would do. The inventory resolves an app to its services; any
@@ -71,7 +82,7 @@ def give_order(agents: Agents, inventory: Inventory | None, order: str, targets:
         if dry_run:
             show_lines(f"this would {order} {', '.join(names)}")
         else:
-            exit_code = max(exit_code, carry_out_order(agents, order, names, target))
+            exit_code = max(exit_code, carry_out_order(agents, order, names, target, fetch_lines))
     return exit_code
 
 

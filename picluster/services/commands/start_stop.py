@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,13 +18,21 @@ from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
 from picluster.inventory.value_reader import suggest_option
+from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.orders.order_storage import OrderStorageVerdict, await_storage
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
 
 
-def control_services(cluster: Agents, action: str, names: Sequence[str], *, lasting: bool = False) -> list[ServiceView]:
+def control_services(
+    cluster: Agents,
+    action: str,
+    names: Sequence[str],
+    *,
+    lasting: bool = False,
+    watch: Callable[[ServiceView], None] = lambda _view: None,
+) -> list[ServiceView]:
     """Start, stop or restart the services, as `action` says, wait for each, and return their new states.
 
     `names` are in the order of their start, and a stop goes through them in reverse. The work and the result end at a main
@@ -36,19 +44,26 @@ def control_services(cluster: Agents, action: str, names: Sequence[str], *, last
         cluster.ask(None, StartService(name) if action == "start" else StopService(name, lasting))
     views = []
     for name in reversed(names) if action == "stop" else names:
-        views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress))
+        views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress, watch=watch))
         if action != "stop" and not views[-1].runs_on and not views[-1].is_side_part:
             break
     return views
 
 
-def carry_out_order(cluster: Agents, action: str, names: Sequence[str], name: str) -> int:
+def carry_out_order(
+    cluster: Agents,
+    action: str,
+    names: Sequence[str],
+    name: str,
+    fetch_lines: Callable[[str, str], Sequence[str]] = lambda _node, _unit: (),
+) -> int:
     """Carry out the owner's `stop`, `start` or `restart` of these services, print the result, and return the exit code.
 
     A stop or start is stored on the nodes, so that it outlasts a power cut. `name` is what the owner has typed. `action` is
-    one of those three verbs.
+    one of those three verbs. `fetch_lines` returns the end of a unit's log on a node.
     """
-    views = control_services(cluster, action, names, lasting=True)
+    failed_starts = FailedStarts(fetch_lines, show_lines)
+    views = control_services(cluster, action, names, lasting=True, watch=failed_starts.watch)
     storage = OrderStorageVerdict() if action == "restart" else await_storage(cluster, names)
     full_nodes = dict.fromkeys(report.node for view in views for report in view.nodes if report.find_reason(Code.CARD_FULL))
     if storage.is_safe and not full_nodes:
@@ -56,6 +71,7 @@ def carry_out_order(cluster: Agents, action: str, names: Sequence[str], name: st
     else:
         exit_code = int(storage.has_failed or not all(_has_reached_state(view, action) for view in views))
         show_lines(*(f"{'✗' if exit_code else '!'} {label} {describe_place(view)}" for label, view in list_app_rows(views)))
+    failed_starts.report(views)
     for warning in storage.warnings:
         show_lines(f"! {warning}")
     for node in full_nodes:

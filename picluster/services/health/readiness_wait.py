@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from picluster.agent.clients.agents import CONFIRM_FAILURE_S
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.waiting import Wait
 from picluster.core.conditions.cluster import find_failure_by_name
 from picluster.core.conditions.condition import Condition
@@ -20,6 +21,7 @@ from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, ServiceView
 from picluster.core.slow_starts import is_stuck_on_share, may_continue_start
 from picluster.core.texts.services import describe_place
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.services.health.known_checks import advise_on_setup
@@ -61,12 +63,14 @@ def wait_until_services_answer(
     now_s: Callable[[], float],
     is_at_work: Callable[[Service, str, float], bool] = lambda _service, _node, _within_s: False,
     untouched: Collection[str] = (),
+    watch: Callable[[ServiceView], None] = lambda _view: None,
 ) -> list[SilentService]:
     """Poll until every service answers or has used up its time, reporting progress, and return those that do not answer.
 
     Services that a user has stopped or maintains are skipped. `is_at_work` tells whether a service has made progress on a
     node in the last seconds. A failure of an `untouched` service is returned without a wait, since nothing was done that
-    could cure it. `snapshot` fetches the cluster's state for each poll, and `pause` sleeps between polls.
+    could cure it. `snapshot` fetches the cluster's state for each poll, and `pause` sleeps between polls. `watch` gets
+    each state of a service that does not answer.
     """
     late_starts = _LateStarts(is_at_work)
     last_busy_s = {service.name: 0.0 for service in services}
@@ -89,6 +93,7 @@ def wait_until_services_answer(
                 if wait.waited_s < JOINING_S and any(node_view.find_reason(Code.NO_EXECUTOR) for node_view in view.nodes):
                     waiting.append(service.name)
                 continue
+            watch(view)
             states = {node_view.state for node_view in view.nodes}
             is_due = wait.waited_s >= (JOINING_S if ServiceState.UNWELL in states else SIDE_CHECK_S)
             if is_due and _lacks_only_a_side_check(view, services):
@@ -232,3 +237,10 @@ class GetLastLines(CommandRequest[list[str]]):
     def read(self, reply: Reply) -> list[str]:
         """Return the program's last lines from the log that the node printed."""
         return extract_program_lines([clean_log_line(line) for line in reply.lines])
+
+
+def fetch_last_lines(cluster: Cluster, node: str, unit: str) -> list[str]:
+    """Return nothing if the node does not answer."""
+    nodes = [candidate for candidate in cluster.inventory.nodes if candidate.name == node]
+    outcomes = send_quietly(cluster.pool, nodes, GetLastLines(unit), JOURNAL_S)
+    return [line for outcome in outcomes.values() for line in outcome.value or ()]

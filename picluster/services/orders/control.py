@@ -23,6 +23,8 @@ REQUESTS: Mapping[str, Callable[[str], Mapping[str, str]]] = {
 }
 Show = Callable[[str], None]
 """Is told what a longer wait is for."""
+Watch = Callable[[ServiceView], None]
+"""Gets each state of a service that is waited for."""
 ALIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL, ServiceState.STOPPING)
 
 
@@ -44,7 +46,13 @@ def list_service_nodes(service: ServiceView) -> tuple[str, ...]:
 
 
 def change_service_state(
-    agents: Agents, verb: str, name: str, *, lasting: bool = False, show: Show = lambda _text: None
+    agents: Agents,
+    verb: str,
+    name: str,
+    *,
+    lasting: bool = False,
+    show: Show = lambda _text: None,
+    watch: Watch = lambda _view: None,
 ) -> ServiceView:
     """Stop, start or restart the named service, as `verb` says, wait, and return its last state.
 
@@ -68,8 +76,8 @@ def change_service_state(
     if verb == "start":
         agents.ask(None, request)
         if failed_nodes and not view.stopped and not view.runs_on:
-            return change_service_state(agents, "restart", name, show=show)
-        return _wait_for_service(agents, name, lambda current: _is_running(current) or _has_failed(current), show)
+            return change_service_state(agents, "restart", name, show=show, watch=watch)
+        return _wait_for_service(agents, name, lambda current: _is_running(current) or _has_failed(current), show, watch)
     if view.absence:
         raise ControlError(describe_refusal(view.absence))
     if view.stopped:
@@ -93,7 +101,7 @@ def change_service_state(
         """Tell whether the service runs, and has started since the restart was requested."""
         return any(report.node in current.runs_on and report.for_s <= agents.now_s() - asked_s for report in current.nodes)
 
-    return _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current), show)
+    return _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current), show, watch)
 
 
 def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None, show: Show) -> ServiceView:
@@ -124,7 +132,9 @@ def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None, show
     return get_service_view(agents.fetch_snapshot(node), view.name)
 
 
-def _wait_for_service(agents: Agents, name: str, is_done: Callable[[ServiceView], bool], show: Show) -> ServiceView:
+def _wait_for_service(
+    agents: Agents, name: str, is_done: Callable[[ServiceView], bool], show: Show, watch: Watch = lambda _view: None
+) -> ServiceView:
     """Wait until `is_done` accepts the named service's state or the time is up, and return the last state."""
     quiet_until_s = agents.now_s() + QUIET_S
 
@@ -133,6 +143,7 @@ def _wait_for_service(agents: Agents, name: str, is_done: Callable[[ServiceView]
         if is_done(view) or (not view.stopped and any(map(is_stuck_on_share, view.nodes))):
             return True
         if agents.now_s() >= quiet_until_s:
+            watch(view)
             show(f"{name} {describe_place(view)}")
         return False
 
