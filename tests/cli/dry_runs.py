@@ -31,6 +31,7 @@ ON_RUNNING_PIS = [
     ("services", "", "album"),
     ("services ps", "album", "album"),
     ("services logs", "album", "has no effect"),
+    ("up", "--force-recreate --delete-layer album --yes", "album"),
     ("services stop", "album", "this would stop"),
     ("services start", "album", "this would start"),
     ("services restart", "album", "this would restart"),

@@ -30,11 +30,16 @@ from picluster.services.commands.start_stop import require_services
 from picluster.services.old_addresses.install import list_returning_nodes
 
 
-def set_up_cluster(path: Path, settings: UpSettings, connector: NodeConnector | None = None) -> int:
+def set_up_cluster(
+    path: Path,
+    settings: UpSettings,
+    connector: NodeConnector | None = None,
+    prepare: Callable[[Session], None] = lambda _session: None,
+) -> int:
     """Run the whole of `picluster up` for the inventory at `path`, in a new SSH session, and return the exit code.
 
     It shows the plan, asks for confirmation, applies it and prints the report. The cluster is locked meanwhile, except in a
-    dry run. It also waits for nodes with `wait_s`, and moves in apps from Docker.
+    dry run. It also waits for nodes with `wait_s`, and moves in apps from Docker. `prepare` is called before the plan.
     """
     reading = read_with_warnings(path)
     inventory = reading.inventory
@@ -48,6 +53,7 @@ def set_up_cluster(path: Path, settings: UpSettings, connector: NodeConnector | 
             path, inventory, choose_watcher(nodes, quiet=settings.json, verbose=settings.verbose), awaited, connector
         ) as session,
     ):
+        prepare(session)
         if any(app.origin for app in apps_of(inventory).values()) or any(node.new_address for node in nodes):
             return run_with_moves_from_docker(session, settings, awaited)
         up_run = UpRun(session, settings, offers=True, reading=None if awaited else reading)

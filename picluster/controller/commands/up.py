@@ -2,6 +2,7 @@
 
     picluster up                        set up all nodes, including new Pis
     picluster up immich                 apply only this app's changes; other apps and services are left unchanged
+    picluster up --force-recreate wiki  first restart this app, or a container such as wiki/db, on a fresh layer
     picluster up --dry-run --diff       only show the plan and the changes to files
     picluster up --limit pi1,pi2        set up only these nodes
     picluster up --only agent,ssh       apply only these parts
@@ -19,9 +20,12 @@ the cluster has problems; 2: all nodes failed, an inventory change was refused, 
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, redirect_stdout
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from picluster.agent.commands.own_machine import OwnMachineOption
 from picluster.apps.moves.commands.consent import AcceptDifferencesOption
@@ -40,10 +44,14 @@ from picluster.core.console.options import (
     repeated,
     words,
 )
+from picluster.core.portable.console import has_keyboard, is_answered_by_pipe
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, split_inventory_and_names
 from picluster.provision.commands.chosen_nodes import LimitOption, split_names
 from picluster.provision.commands.early_login import EarlyConnector, log_in_early
+
+if TYPE_CHECKING:
+    from picluster.provision.commands.ssh_session import Session
 
 
 def parse_parts(text: str) -> tuple[str, ...]:
@@ -70,6 +78,14 @@ class UpOptions(
         "NAME", completes=Completion.INVENTORIES, help="an inventory, or what to deploy (default: all apps and services)"
     )
     detach: bool = flag("-d", "--detach", help="has no effect; accepted for compatibility with docker compose up")
+    force_recreate: bool = flag(
+        "--force-recreate",
+        completes=Completion.SERVICES,
+        help="start the named containers on fresh layers, even if they are stopped; the old layers are set aside",
+    )
+    delete_layer: bool = flag(
+        "--delete-layer", help="make --force-recreate permanently delete the old layers; not implied by --yes"
+    )
     only: tuple[str, ...] = option(
         "--only",
         parse=parse_parts,
@@ -105,6 +121,12 @@ def run(options: UpOptions) -> int:
     path, app_names = split_inventory_and_names(options.inventory, options.targets)
     if app_names and (options.no_undo or options.wait_s):
         raise PiclusterError("--no-undo and --wait apply to all apps and services; omit the name")
+    if options.delete_layer and not options.force_recreate:
+        raise PiclusterError("--delete-layer needs --force-recreate")
+    if options.force_recreate and not app_names:
+        raise PiclusterError("which app or container? For example: picluster up --force-recreate wiki, or wiki/db")
+    if options.force_recreate and (options.limit or options.only):
+        raise PiclusterError("--force-recreate works on the node that has the app; omit --limit and --only")
     if options.json and not (options.yes or options.dry_run):
         raise PiclusterError("cannot prompt with --json; add --yes to apply the plan, or --dry-run to see it")
     gc.set_threshold(100_000)  # imports and planning make many objects, and almost no garbage
@@ -136,7 +158,17 @@ def _set_up(options: UpOptions, path: Path, app_names: Sequence[str], connector:
         undoes=not options.no_undo,
         if_outdated=IfOutdated.OVERWRITE if options.overwrite else IfOutdated.STOP,
     )
-    return set_up_cluster(path, settings, connector)
+    return set_up_cluster(path, settings, connector, partial(_recreate_if_asked, options, app_names))
+
+
+def _recreate_if_asked(options: UpOptions, names: Sequence[str], session: Session) -> None:
+    if not options.force_recreate:
+        return
+    from picluster.services.commands.recreate import Recreation, recreate_containers  # noqa: PLC0415  most runs do not ask
+
+    may_ask = not (options.yes or options.dry_run) and (has_keyboard() or is_answered_by_pipe())
+    with redirect_stdout(sys.stderr) if options.json else nullcontext():
+        recreate_containers(session, Recreation(names, options.delete_layer, may_ask, options.dry_run))
 
 
 COMMAND = Command(UpOptions, run)

@@ -125,12 +125,13 @@ def _declare_field(names: tuple[str, ...], arity: Arity, default: object, **sett
     return field(default=default, metadata={"declaration": Declaration(names, arity, default, **settings)})
 
 
-def flag(*names: str, help: str, exclusive: str = "") -> bool:
+def flag(*names: str, help: str, exclusive: str = "", completes: Completion | None = None) -> bool:
     """Declare an option without a value.
 
     Its field is True if it is given. Options with the same label in `exclusive` cannot be given together.
+    `completes` is for the word that follows it.
     """
-    declared: bool = _declare_field(names, Arity.NONE, False, help=help, exclusive=exclusive)
+    declared: bool = _declare_field(names, Arity.NONE, False, help=help, exclusive=exclusive, completes=completes)
     return declared
 
 

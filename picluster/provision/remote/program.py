@@ -26,6 +26,7 @@ HANDLER_MODULES = {
     "edit": "picluster.provision.remote.edits.carry",
     "kept": "picluster.provision.remote.edits.kept",
     "layer_usage": "picluster.provision.remote.edits.layer_usage",
+    "fresh_layer": "picluster.provision.remote.edits.fresh_layer",
     "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
     "firewall": "picluster.provision.remote.firewall.state",
