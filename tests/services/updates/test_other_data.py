@@ -26,15 +26,17 @@ def undo(inventory, app, verdict=Verdict.UNDONE):
             True,
         ),
         "by its floating address": (PUBLISHED, "environment: [DB_HOST=192.168.1.61]", True),
-        "by a setting among its data": (JOINED, JOINED, True),
+        "by a setting among its data": (f"image: postgres, {JOINED}", JOINED, True),
+        "an unknown program in the proxy's network": (JOINED, JOINED, False),
         "only behind the same proxy": (f"{PUBLISHED}, {JOINED}", JOINED, False),
         "a similar address": (PUBLISHED, "environment: [DB_HOST=192.168.1.6]", False),
     },
 )
 def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
+    image = "" if "image" in database else 'image: "db:1", '
     inventory = write_home(
         tmp_path,
-        db=f'db: {{image: "db:1", volumes: ["./data:/data"], {database}}}',
+        db=f'db: {{{image}volumes: ["./data:/data"], {database}}}',
         wiki=f'wiki: {{image: "wiki:1", ports: ["80:80"], {wiki}}}',
     )
     assert ("The data of db was not rolled back" in undo(inventory, "wiki")) is is_used
