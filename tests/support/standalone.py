@@ -6,7 +6,7 @@ import shlex
 from picluster.provision.software.standalone import SHEBANG
 from tests.support.python import NODE_PYTHON
 
-NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv|usr/local/libexec/)")
+NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv|etc/picluster/cluster|usr/local/libexec/)")
 SEARCH_PATH = 'os.environ.get("PATH")'
 
 

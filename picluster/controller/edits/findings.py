@@ -63,7 +63,15 @@ class RemovedVolume:
     volume: Volume
 
 
-Finding = Refusal | Notice | RequiredNodes | RequiredStop | DataMigration | RemovedVolume | FirstStart
+@frozen_dataclass
+class RenamedContainer:
+    """A container with a layer gets another name. The nodes remember both."""
+
+    old: str
+    new: str
+
+
+Finding = Refusal | Notice | RequiredNodes | RequiredStop | DataMigration | RemovedVolume | FirstStart | RenamedContainer
 
 
 def describe_stopped_services(services: Iterable[str]) -> str:

@@ -27,6 +27,7 @@ from picluster.controller.edits.requests import (
     HoldUnits,
     MakeCopies,
     NoteAppliedSettings,
+    NoteRenames,
     ReleaseUnits,
     RememberVolumes,
     SwitchVolumes,
@@ -178,6 +179,8 @@ class EditGuard:
         if verdict.removed or verdict.returned:
             volumes = {volume.name: volume for volume in verdict.removed}
             self._run_step(sorted(situation.changeable), lambda _node: RememberVolumes(self.who, volumes, verdict.returned))
+        if old_names := {rename.new: rename.old for rename in verdict.renames}:
+            self._run_step(sorted(situation.changeable), lambda _node: NoteRenames(self.who, old_names))
         self._stopped = tuple(
             name for holdings in situation.seen.values() if holdings.journal for name in holdings.journal.stopped
         )

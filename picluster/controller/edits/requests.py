@@ -91,6 +91,13 @@ class NoteNewVolumes(EditStep):
     names: Sequence[str]
 
 
+class NoteRenames(EditStep):
+    """Note the old name of each renamed container by its new one, so that its layer follows."""
+
+    step = "renamed"
+    old_names: Mapping[str, str]
+
+
 class NoteUndoneUpdates(EditStep):
     """Note the updates that were taken back, so that a new card gets the version that runs."""
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from picluster.controller.edits.findings import Finding, Notice, RefusalCode, RequiredNodes, RequiredStop, join_unique_names
 from picluster.controller.edits.holdings import EditSituation, FirstStart, runners
 from picluster.controller.edits.renames import list_data_mounts, map_mounted_folders
-from picluster.core.model.containers import LOCAL_DATA, image_folder, is_within
+from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, image_folder, is_within
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
@@ -156,6 +156,8 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
             if folder != new_folder:
                 yield Notice(f"the files in {mount.target} move with {new.name}")
             continue  # its next start moves them
+        if volume == new_volume and old.layer and new.layer and folder.startswith(f"/{DATABASE_FOLDERS}/{old.name}/"):
+            continue  # it follows a rename, as the layer does
         if (volume, folder) in still_mounted or (volume and (volume not in volume_names or new_volume not in ("", volume))):
             continue
         place = next((f"{volume.path}{new_folder}" for volume in old.volumes if volume.name == new_volume), "")

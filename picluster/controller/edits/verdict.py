@@ -9,6 +9,7 @@ from picluster.controller.edits.findings import (
     Notice,
     RefusalCode,
     RemovedVolume,
+    RenamedContainer,
     RequiredNodes,
     RequiredStop,
     describe_stopped_services,
@@ -37,6 +38,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
 from picluster.provision.plan import Refusal
+from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.volumes.install.volume_space import COPIES
 
 
@@ -57,6 +59,7 @@ class EditVerdict:
     first_starts: tuple[FirstStart, ...] = ()
     resumes: bool = False
     """Whether an earlier run has copied the data, and some nodes have given up the old files already."""
+    renames: tuple[RenamedContainer, ...] = ()
 
 
 def judge_edit(situation: EditSituation) -> EditVerdict:
@@ -117,6 +120,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
         ),
         first_starts=tuple(dict.fromkeys(finding for finding in findings if isinstance(finding, FirstStart))),
         resumes=half_done is not None,
+        renames=tuple(dict.fromkeys(finding for finding in findings if isinstance(finding, RenamedContainer))),
     )
 
 
@@ -230,6 +234,7 @@ def _summarize_layout(inventory: Inventory) -> object:
             service.memory_mb,
             service.volumes,
             service.ports,
+            service.layer and service.layer.path,
             runners(inventory, service),
         )
         for service in inventory.services
@@ -284,4 +289,14 @@ def list_paths_to_measure(requested: Inventory, holdings_by_node: Mapping[str, H
                 for root in (place.volume.path, f"{COPIES}/{place.key[0]}/live")
                 for suffix in ("", place.folder)
             }
-    return tuple(sorted(paths))
+    return tuple(sorted({*paths, *_list_moving_layers(inventories)}))
+
+
+def _list_moving_layers(inventories: Iterable[Inventory]) -> Iterator[str]:
+    layers = [
+        {(service.locate_layer_files()[0], service.name) for service in inventory.services if service.layer}
+        for inventory in inventories
+    ]
+    for volume, name in set.union(*layers) - set.intersection(*layers):
+        yield from (f"{root}/{LAYER_FOLDERS}/{name}" for root in (volume.path, f"{COPIES}/{volume.name}/live"))
+        yield volume.path

@@ -21,6 +21,7 @@ from picluster.controller.edits.holdings import (
     runners,
     storage_kind_of,
 )
+from picluster.controller.edits.layer_rules import judge_layers
 from picluster.controller.edits.renames import find_moved_folders, map_mounted_folders
 from picluster.controller.edits.volume_migrations import judge_incoming_folder, judge_migration, refuse_missing_data
 from picluster.controller.edits.volume_renames import find_earlier_name, refuse_unclear_rename
@@ -82,6 +83,7 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
             yield from _judge_directory_edit(situation, home, volume)
         for target, origin in () if refusals else arriving.items():
             yield from judge_incoming_folder(situation, origin, volume, target.folder)
+    yield from judge_layers(situation, successors, homes, {target.key[0] for target in moves})
     yield from _judge_removed_volumes(removed, successors)
 
 

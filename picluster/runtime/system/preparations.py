@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 
 from picluster.runtime.system.layers.from_podman import is_app
+from picluster.runtime.system.layers.renames import follow_rename
 from picluster.runtime.system.layers.selection import open_layers, select_layer
 from picluster.runtime.system.mounts.databases import renew_folder, widen_commit_log
 from picluster.runtime.system.mounts.first_files import NewContainer, adopt_folder, bring_from_layer, fill_folder
@@ -32,6 +34,7 @@ def prepare_files(container: NewContainer, preparations: Sequence[Sequence[str]]
     for preparation in preparations:
         match preparation:
             case "layer", layers, layer_settings:
+                follow_rename(layers)
                 open_layers(container, layers)
             case "adopt", source, earlier:
                 adopt_folder(source, earlier)
@@ -40,6 +43,7 @@ def prepare_files(container: NewContainer, preparations: Sequence[Sequence[str]]
                 fill_folder(container, source, target)
                 widen_commit_log(source)
             case "renew", source, target:
+                follow_rename(os.path.dirname(source))
                 renew_folder(container, source, target)
             case "create", source:
                 if folder := find_folder(source, create=True):  # it may be a file

@@ -25,6 +25,7 @@ from picluster.provision.remote.edits.places import (
     INVENTORY,
     JOURNAL,
     NEW_VOLUMES_FOLDER,
+    OTHER_NAMES_FOLDER,
     RECORDS,
     REMOVED_VOLUMES_FILE,
     UNDONE_UPDATES_FILE,
@@ -40,7 +41,7 @@ from picluster.provision.remote.edits.places import (
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.manifest import ensure_state_directory, sync_folder
-from picluster.provision.remote.node import Node
+from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
@@ -169,6 +170,15 @@ def record_new_volumes(node: Node, request: Request) -> None:
         put_file(folder / name, b"", 0o644)
 
 
+def record_renames(node: Node, request: Request) -> None:
+    folder = ensure_state_directory(node, OTHER_NAMES_FOLDER)
+    for new, old in request["old_names"].items():
+        earlier = node.read_text(f"{STATE}/{OTHER_NAMES_FOLDER}/{old}").split()
+        for name, other in ((new, old), (old, new)):
+            others = (one for one in dict.fromkeys((other, *earlier)) if one != name)
+            put_file(folder / name, "".join(f"{one}\n" for one in others).encode(), 0o644)
+
+
 def record_undone_updates(node: Node, request: Request) -> None:
     """Store the request's inventory sections as this node's record of the updates that were undone."""
     write_json_note(node, UNDONE_UPDATES_FILE, request["sections"])
@@ -187,6 +197,7 @@ STEPS = {
 }
 STEPS |= {
     "new": record_new_volumes,
+    "renamed": record_renames,
     "undone": record_undone_updates,
     "applied": record_applied_settings,
     "needs": folders.note_needs,

@@ -22,6 +22,8 @@ JOURNAL = f"{STATE}/edit.json"
 UNDONE_UPDATES_FILE = f"{STATE}/undone-updates.json"
 APPLIED_SETTINGS_FILE = f"{STATE}/applied.json"
 NEW_VOLUMES_FOLDER = "new-volumes"
+OTHER_NAMES_FOLDER = "other-names"
+"""`picluster.runtime.system.layers.renames` describes its files."""
 REMOVED_VOLUMES_FILE = f"{STATE}/left-volumes.json"
 
 
