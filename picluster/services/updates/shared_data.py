@@ -41,9 +41,8 @@ def _find_used_apps(inventory: Inventory, service: Service) -> set[str]:
     called = [link.callee for link in list_links(inventory) if link.caller.name == service.name]
     settings = " ".join((*dict(service.container.environment).values(), *service.container.command))
     for address, port in re.findall(r"(\d+(?:\.\d+){3})(?::(\d{1,5}))?", settings):
-        there = [other for other in inventory.services if find_held_address(inventory, other) == address]
-        is_one_app = len({other.app_name for other in there}) == 1
-        called += (other for other in there if (_may_listen(other, int(port)) if port else is_one_app or _is_store(other)))
+        there = (other for other in inventory.services if find_held_address(inventory, other) == address)
+        called += (other for other in there if (_may_listen(other, int(port)) if port else _is_store(other)))
     used_apps.update(other.app_name for other in called if _is_store(other) or not _find_image(service).may_be_proxy)
     peers = (peer.service for peer in list_peers(inventory, find_network_owner(inventory, service)))
     return used_apps | {peer.app_name for peer in peers if _is_store(peer) and not peer.is_used_by_clients}

@@ -25,7 +25,7 @@ def undo(inventory, app, verdict=Verdict.UNDONE):
             f'{JOINED}, environment: ["URL=pg://me:s3cret@db/wiki"]',
             True,
         ),
-        "by its floating address": (PUBLISHED, "environment: [DB_HOST=192.168.1.61]", True),
+        "by its floating address": (f"image: postgres, {PUBLISHED}", "environment: [DB_HOST=192.168.1.61]", True),
         "by a setting among its data": (f"image: postgres, {JOINED}", JOINED, True),
         "an unknown program in the proxy's network": (JOINED, JOINED, False),
         "only behind the same proxy": (f"{PUBLISHED}, {JOINED}", JOINED, False),
