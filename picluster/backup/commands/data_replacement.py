@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from picluster.agent.requests import StartService
 from picluster.backup.commands.chosen_version import describe_version
@@ -24,6 +26,8 @@ from picluster.core.model.snapshot import ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
+from picluster.provision.remote.edits.restored_layers import fit_layers, read_layer_keys
+from picluster.provision.remote.node import Node
 from picluster.services.orders.control import change_service_state, get_service_view
 
 
@@ -40,6 +44,8 @@ class DataReplacement:
         self._users: list[str] = []
         """The services that run again afterwards."""
         self._is_stopped = False
+        self.layer_notes: list[str] = []
+        """Sentences on the restored files outside the containers' mounts."""
         self.was_awaited = False
         """Whether `recover` held the service back on this node; then it may do so on others."""
 
@@ -131,13 +137,32 @@ class DataReplacement:
         if keeps_present_data:
             print_progress("backing up its current data")
             unreadable_note = node.job.back_up_before_restore(service)
+        replaced_keys = self._read_layer_keys()
         if plan.beside:
             node.restoring.swap_in_version(service, plan)
         else:
             self._empty_and_refill(plan, node.restoring.plan_undo(service, plan) if keeps_present_data else None)
+        self._fit_layers(replaced_keys)
         if unreadable_note:
             return f" In its previous data, {unreadable_note}."
         return f" To undo it, run picluster restore {service.app_name} again." if keeps_present_data else ""
+
+    def _read_layer_keys(self) -> dict[str, str]:
+        with suppress(OSError):  # damaged data needs its restore most
+            return {
+                name: key for volume in self._targets.values() for name, key in read_layer_keys(Path(volume.path)).items()
+            }
+        return {}
+
+    def _fit_layers(self, replaced_keys: Mapping[str, str]) -> None:
+        services = self._node.place.inventory.services
+        for volume in self._targets.values():
+            containers = [service.name for service in services if service.layer and service.layer.volume == volume.name]
+            try:
+                self.layer_notes += fit_layers(Node(), Path(volume.path), containers, replaced_keys)
+            except OSError as error:
+                problem = f"Its containers may start without the files outside their mounts ({error})"
+                self.layer_notes.append(f"{problem}. To restore them: picluster services kept {self._service.app_name}")
 
     def _has_data_worth_keeping(self) -> bool:
         """Return whether a target volume has files that are not from an unfinished restore, and so deserve a backup."""

@@ -259,6 +259,7 @@ def restore_here(choice: VersionChoice, destination: Destination, *, then_start:
         replacement = DataReplacement(node, service, version, into)
         is_well, message = replacement.carry_out(then_start=then_start)
     message += describe_paths(service, version, into) + other_version_note
+    message += "".join(f"\n! {note}" for note in replacement.layer_notes)
     print_result(
         {"well": is_well, "told": message, **({"was_awaited": True} if replacement.was_awaited else {})},
         [message],

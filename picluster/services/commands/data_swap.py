@@ -47,13 +47,16 @@ def swap_data(
     volume_user = next(service for service in inventory.services if volume in service.volumes)
     name = volume_user.app_name
     replaced_folder = name_replaced_data(folders)
+    layers = {service.name: service.layer.volume for service in inventory.services if service.layer and "" in folders}
+    containers = [container for container, home in layers.items() if home == volume.name]
+    swap = SwapIn(identify_controller(), volume.path, volume.is_copied, folders, replaced_folder, writer, containers)
 
-    def stage_and_swap(_node: Node, shell: Shell) -> None:
+    def stage_and_swap(_node: Node, shell: Shell) -> list[str]:
         """Stage the new data on the node and swap it into the volume. After a failure, discard what was staged."""
         with open_volume(shell, volume, volume_user.name):
             try:
                 stage(shell)
-                send(shell, SwapIn(identify_controller(), volume.path, volume.is_copied, folders, replaced_folder, writer))
+                return send(shell, swap)
             except PiclusterError as error:
                 with suppress(ProvisionError):  # the first error matters, and the next attempt discards it too
                     send(shell, DiscardIncoming(volume))
@@ -81,6 +84,7 @@ def swap_data(
         show_lines(
             f"✓ the data of {name} is now on {node}{copies_hint}",
             f"  Its previous data is kept in {volume.path}/{replaced_folder} until you delete it: picluster services kept",
+            *(f"! {note}" for note in outcome.value or ()),
         )
     finally:
         views = control_services(cluster, "start", running_names)

@@ -97,7 +97,7 @@ class StageArchive(VolumeCommand[None], UploadRequest[None]):
         return self.archive
 
 
-class SwapIn(RemoteRequest[None]):
+class SwapIn(RemoteRequest[list[str]]):
     """Move these folders of the volume at `path` into the folder `aside`, and put the staged ones in their place."""
 
     do = "kept"
@@ -108,10 +108,15 @@ class SwapIn(RemoteRequest[None]):
     aside: str
     writer: str
     """The version mark that the new data gets."""
+    containers: Sequence[str] = ()
+    """Those whose layers are replaced with the whole volume. The answer has sentences about them."""
 
     def message(self) -> Mapping[str, object]:
         """Return the request's fields as the message for the node's step `swap`."""
         return {"step": "swap", **super().message()}
+
+    def read(self, answers: Iterable[Answer]) -> list[str]:
+        return [note for answer in answers for note in answer.get("notes", ())]
 
 
 class RemoveIfEmpty(VolumeCommand[bool]):

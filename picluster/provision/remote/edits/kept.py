@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits import kept_layers, swap
+from picluster.provision.remote.edits import kept_layers, restored_layers, swap
 from picluster.provision.remote.edits.carry import SET_ASIDE, open_volume_data
 from picluster.provision.remote.edits.folders import WRITER, read_writer_mark
 from picluster.provision.remote.edits.places import (
@@ -77,12 +77,14 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
                     missing_disks.append(serial)
             pieces = dict(_find_kept_data(node, request.get("volumes", ()), roots))
             open_volumes = [volume["path"] for volume in request.get("volumes", ()) if _is_open(node, volume)]
-            pieces.update(kept_layers.find_layers(node, open_volumes, request.get("layers", {})))
+            pieces.update(
+                kept_layers.find_layers(node, open_volumes, request.get("layers", {}), request.get("layer_volumes"))
+            )
             pieces.update(_find_removed_volumes(node, removed_volumes, roots))
             if request["step"] == "list":
                 channel.send("kept", pieces=[_measure_piece(node, *pair) for pair in pieces.items()], unseen=missing_disks)
             elif request["step"] == "swap":
-                swap_in(node, request)
+                channel.send("swapped", notes=swap_in(node, request))
             else:
                 matches = [pair for pair in pieces.items() if pair[1]["place"] == request["place"]]
                 if not matches:
@@ -95,11 +97,11 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
         raise Failure(f"{error.filename}: {error.strerror}") from error
 
 
-def swap_in(node: Node, request: dict[str, Any]) -> None:
+def swap_in(node: Node, request: dict[str, Any]) -> list[str]:
     """Replace each of the volume's `folders` by the data that is staged for it, and move their present content into
     `aside`. Raises Failure if a restore is unfinished. `request` names the volume, which has to be open here, and has
     `folders`, `aside` and `writer`; the last, unless empty, replaces an existing writer mark. The staging folder is
-    deleted afterwards."""
+    deleted afterwards. Returns notes on the layers of its `containers`."""
     top = _require_open_volume(node, request)
     run = node.commands.run
     targets = [locate_in_volume(top, folder) for folder in request["folders"]]
@@ -108,6 +110,7 @@ def swap_in(node: Node, request: dict[str, Any]) -> None:
         raise Failure("a restore of its volume is unfinished. Run picluster restore first")
     aside = locate_in_volume(top, request["aside"])
     protected = [marker, aside, top / INCOMING, *top.glob(f"{REPLACED}*")]
+    replaced_keys = restored_layers.read_layer_keys(top)
     swap.place_marker(run, marker, OWN_MARKER)
     for number, target in enumerate(targets):
         staged = top / INCOMING / str(number)
@@ -120,11 +123,13 @@ def swap_in(node: Node, request: dict[str, Any]) -> None:
             staged.rename(target)
         else:
             swap.replace_content(run, target, staged, protected, keep_in=old)
+    notes = restored_layers.fit_layers(node, top, request.get("containers", ()), replaced_keys)
     swap.sync_file_system(run, top)
     if request["writer"] and read_writer_mark(top):
         os.setxattr(top, WRITER, request["writer"].encode())
     shutil.rmtree(top / INCOMING)
     swap.remove_marker(run, marker)
+    return notes
 
 
 def _find_kept_data(node: Node, volumes: list[Piece], roots: dict[str, Path]) -> Iterator[tuple[Path, Piece]]:
