@@ -12,6 +12,7 @@ from typing import TypeVar
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, RemoteRequest, Reply, UploadRequest
+from picluster.provision.nodes.shell import Answer
 
 INCOMING = ".incoming"
 ATTRIBUTES = ("user.*", "trusted.*", "security.capability", "security.NTACL", "system.posix_acl_*")

@@ -77,14 +77,13 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
                     missing_disks.append(serial)
             pieces = dict(_find_kept_data(node, request.get("volumes", ()), roots))
             open_volumes = [volume["path"] for volume in request.get("volumes", ()) if _is_open(node, volume)]
-            pieces.update(
-                kept_layers.find_layers(node, open_volumes, request.get("layers", {}), request.get("layer_volumes"))
-            )
+            pieces.update(kept_layers.find_layers(node, open_volumes, request.get("layers", {})))
             pieces.update(_find_removed_volumes(node, removed_volumes, roots))
             if request["step"] == "list":
                 channel.send("kept", pieces=[_measure_piece(node, *pair) for pair in pieces.items()], unseen=missing_disks)
             elif request["step"] == "swap":
-                channel.send("swapped", notes=swap_in(node, request))
+                if notes := swap_in(node, request):
+                    channel.send("swapped", notes=notes)
             else:
                 matches = [pair for pair in pieces.items() if pair[1]["place"] == request["place"]]
                 if not matches:
