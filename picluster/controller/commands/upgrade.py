@@ -3,8 +3,8 @@
     picluster upgrade               install this machine's version on every node
     picluster upgrade --dry-run     only show the plan
 
-If a node is unhealthy after its upgrade, the others keep their version. No voter is restarted while it is
-needed for quorum. After an interruption, run the command again. See docs/guides/nodes.md.
+If a node is unhealthy after its upgrade, or an app does not answer again, the others keep their version. No voter
+is restarted while it is needed for quorum. After an interruption, run the command again. See docs/guides/nodes.md.
 
 This command updates picluster itself. `picluster update` looks for newer images of your apps, and
 `picluster system-update` updates the nodes' Debian packages.
@@ -21,11 +21,13 @@ from dataclasses import replace
 from picluster.agent.clients.cluster import Cluster
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption
 from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import ClusterProvisioner, Survey
 from picluster.controller.plan.upgrade import Upgrade
 from picluster.core.console.command import Command
 from picluster.core.console.options import DryRunOption, YesOption, flag
+from picluster.core.model.inventory import Inventory
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.console import choose_watcher
@@ -66,6 +68,13 @@ class UpgradeRun(UpRun):
     def run(self) -> int:
         self._settings = replace(self._settings, installed=self._fetch_services_without_layers())
         return super().run()
+
+    def _show_plan(self, inventory: Inventory, survey: Survey) -> None:
+        """The nodes' `inventory` has no layers until the next `up`. The owner's tells where they will go."""
+        if not any(service.layer for service in inventory.services):
+            notices = (*survey.plan.notices, *describe_oversized_layers(self._inventory, survey.facts, self._session.pool))
+            survey = replace(survey, plan=replace(survey.plan, notices=notices))
+        super()._show_plan(inventory, survey)
 
     def _apply(self, up: ClusterProvisioner, survey: Survey, _new: Collection[str]) -> Report:
         """Apply the plan to one node at a time, until one is unhealthy afterwards, and return the report."""

@@ -24,6 +24,7 @@ from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.install.agent import INVENTORY
 from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.guard import EditGuard
+from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.node_planner import NodePlanning
 from picluster.controller.plan.node_results import (
     add_apply_outcome,
@@ -38,6 +39,7 @@ from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.verification import SETTLING_S, Reach, Verification
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Service
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.power.reboots import reboot
 from picluster.provision.facts import Facts
@@ -126,7 +128,8 @@ class ClusterProvisioner:
         if self._edits:
             survey = replace(survey, plan=self._edits.review(survey.plan, survey.facts, only))
         survey = self._plan_updates(survey)
-        return replace(survey, plan=replace(survey.plan, notices=(*survey.plan.notices, *self._describe_left_files(survey))))
+        notices = (*self._describe_left_files(survey), *describe_oversized_layers(self._inventory, survey.facts, self._pool))
+        return replace(survey, plan=replace(survey.plan, notices=(*survey.plan.notices, *notices)))
 
     def _describe_left_files(self, survey: Survey) -> Iterator[str]:
         """Ask the nodes that run the containers which the plan recreates what these have outside their mounts."""
@@ -225,6 +228,10 @@ class ClusterProvisioner:
         report = Report(tuple(results.values()), 0.0, troubles=unfinished, is_unfinished=bool(unfinished))
         report = self._verify_cluster(report, survey, deployed, new, has_moved_data=has_moved_data)
         return replace(add_update_results(report, deployed.endings), took_s=time.monotonic() - self._began_s)
+
+    def await_answers(self, services: Sequence[Service], informant: str) -> list[str]:
+        """Wait until these services answer, as the node `informant` sees it. Return why any does not."""
+        return self._verification.await_answers(services, informant) if services else []
 
     def write_only_files(self, names: Iterable[str], paths: tuple[str, ...]) -> dict[str, str]:
         """Bring the files up to date whose paths begin like these, and nothing else. Returns the failures by node."""

@@ -1,4 +1,5 @@
-"""Upgrades the software of a running cluster: one node after the other, until the first that is unhealthy afterwards.
+"""Upgrades the software of a running cluster: one node after the other, until the first that is unhealthy afterwards,
+or after which a service does not answer again.
 
 `up` does the same for the agents, but in a looser order: it installs in parallel and only restarts in turn. Here a node
 also keeps its old software until its turn: so if the new software is faulty, only one node has it.
@@ -19,15 +20,15 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import ClusterHealth
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.install.agent import UNIT
+from picluster.controller.plan.local_layers import has_local_layer, list_local_layers, read_unit
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import ClusterProvisioner, Survey, stops_the_agent
+from picluster.core.conditions.working import observe_containers
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
-from picluster.core.unit_steps import SCRIPT
 from picluster.errors import PiclusterError
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.containers.container_mounts import parse_local_data_paths
-from picluster.services.containers.install import unit_path
 
 
 class Upgrade:
@@ -49,12 +50,21 @@ class Upgrade:
         if not any(plan.steps for plan in survey.plan.nodes if not plan.problem):
             return self._up.apply(survey)
         before = self._cluster.fetch_health()
-        progress = _UpgradeProgress(self._up, survey, before)
+        progress = _UpgradeProgress(self._up, survey, before, self._list_working_services(before))
         for node in self._sort_for_upgrade(survey, before):
             progress.process_node(node)
         nodes = tuple(progress.reports[plan.node] for plan in survey.plan.nodes)
         troubles = self._return_apps_to_their_files(survey, before)
+        if informant := next((report.node for report in nodes if report.state is State.CHANGED), ""):
+            troubles += progress.await_services(informant)
         return Report(nodes, time.monotonic() - began_s, progress.standing, (*progress.troubles, *troubles))
+
+    def _list_working_services(self, health: ClusterHealth) -> list[Service]:
+        """Those that are down already must not hold up the upgrade, which may be their cure."""
+        informants = sorted(self._inventory.node_names, key=health.unheard.__contains__) if self._inventory.services else ()
+        snapshot = next(filter(None, map(self._cluster.try_snapshot, informants)), None)
+        works = observe_containers(snapshot.services if snapshot else ())
+        return [service for service in self._inventory.services if works.get(service.name)]
 
     def _return_apps_to_their_files(self, survey: Survey, before: ClusterHealth) -> list[str]:
         """Move each app with files outside of its volume back to the node that ran it before the upgrade. Return the errors.
@@ -65,8 +75,8 @@ class Upgrade:
         troubles = []
         for service in (service for service in self._inventory.services if service.app and service.address):
             node = before.holders.get(str(service.address)) or ""
-            unit = _read_unit(survey, node, service)
-            if _has_local_layer(service, unit) or parse_local_data_paths(service.name, unit):
+            unit = read_unit(survey.facts.get(node), service)
+            if has_local_layer(service, unit) or parse_local_data_paths(service.name, unit):
                 try:
                     bring_address(self._cluster, str(service.address), node)
                 except PiclusterError as error:
@@ -90,6 +100,8 @@ class _UpgradeProgress:
     up: ClusterProvisioner
     survey: Survey
     before: ClusterHealth
+    working: Sequence[Service]
+    """The services that have to answer after each node."""
     reports: dict[str, NodeReport] = field(default_factory=dict)
     standing: ClusterHealth | None = None
     troubles: tuple[str, ...] = ()
@@ -132,6 +144,13 @@ class _UpgradeProgress:
             self._stopped = f"{plan.node} did not recover"
             failed_report = replace(self.reports[plan.node], state=State.FAILED, text=failure)
             self.reports[plan.node] = failed_report
+        elif silent := self.await_services(plan.node):
+            self._stopped = f"an app does not answer since the upgrade of {plan.node}. To continue anyway, run this again"
+            self.troubles += tuple(silent)
+
+    def await_services(self, informant: str) -> list[str]:
+        """Return why services that worked before the upgrade do not answer. After a failure, nothing is waited for."""
+        return [] if self._stopped else self.up.await_answers(self.working, informant)
 
     def _describe_failure(self, report: Report, node: str) -> str:
         """Return why the node's upgrade counts as failed, or "" if it does not. Addresses that had no holder before do not
@@ -148,22 +167,8 @@ class _UpgradeProgress:
 
 def would_strand_layers(inventory: Inventory, survey: Survey) -> bool:
     """Tell whether the plan restarts an agent, and so moves an app away from the only node that has its layer."""
-    for plan in survey.plan.nodes:
-        agent = survey.facts[plan.node].agent if plan.node in survey.facts else None
-        if agent and any(map(stops_the_agent, plan.changes)):
-            held = (service for service in inventory.services if service.address in agent.holds)
-            if any(_has_local_layer(service, _read_unit(survey, plan.node, service)) for service in held):
-                return True
-    return False
-
-
-def _read_unit(survey: Survey, node: str, service: Service) -> str:
-    file = survey.facts[node].files.get(unit_path(service)) if node in survey.facts else None
-    return ((file and file.content) or b"").decode(errors="replace")
-
-
-def _has_local_layer(service: Service, unit: str) -> bool:
-    return service.layer is not None and f"ExecStart={SCRIPT} " in unit and " layer " not in unit
+    restarted = (plan.node for plan in survey.plan.nodes if any(map(stops_the_agent, plan.changes)))
+    return any(list_local_layers(inventory, survey.facts[node]) for node in restarted if node in survey.facts)
 
 
 def _list_vacant_addresses(health: ClusterHealth) -> Collection[str]:

@@ -95,6 +95,16 @@ class Verification:
             page="" if silent else self._describe_page(services),
         )
 
+    def await_answers(self, services: Sequence[Service], informant: str) -> list[str]:
+        """Wait until these services answer, as the node `informant` sees it. Return why any does not."""
+        take_snapshot = partial(self._cluster.try_snapshot, informant)
+        show = self._cluster.make_stage_reporter(informant)
+        silent = wait_until_services_answer(
+            services, take_snapshot, show, self._cluster.pause, time.monotonic, self._is_at_work
+        )
+        self._end_progress(informant)
+        return [self._explain_silent_service(service) for service in silent if not service.is_minor]
+
     def _describe_page(self, services: Sequence[Service]) -> str:
         sites = self._inventory.setting(Sites)
         site = sites.bare_site if sites and any(service.answers_at for service in services) else None

@@ -59,6 +59,27 @@ class _InspectLayers(SoftwareRequest[Usage | None]):
         return _parse_usage(reply.require_result()["usage"])
 
 
+@frozen_dataclass
+class LocalLayer:
+    """The size of a layer that is in no volume yet, and the space at the path of its volume."""
+
+    bytes: int
+    used_bytes: int
+    free_bytes: int
+    is_mounted: bool
+
+
+class MeasureLocalLayers(RemoteRequest[dict[str, LocalLayer]]):
+    do = "layer_usage"
+    services: Sequence[Service]
+
+    def message(self) -> Mapping[str, object]:
+        return {"local_layers": {name: volume for name, (volume, _) in locate_layers(self.services).items()}}
+
+    def read(self, answers: Iterable[Answer]) -> dict[str, LocalLayer]:
+        return {name: from_plain(LocalLayer, fields) for name, fields in last_answer(answers)["usage"].items()}
+
+
 def locate_layers(services: Iterable[Service]) -> dict[str, tuple[str, str]]:
     places = {service.name: service.locate_layer_files() for service in services if service.layer}
     return {name: (volume.path, folder) for name, (volume, folder) in places.items()}

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,10 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.up import ClusterProvisioner
 from picluster.controller.plan.upgrade import Upgrade
+from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.model.serialization import to_plain
+from picluster.core.model.services import RunMode, Service, ServiceState
+from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.errors import ProvisionError
 from picluster.provision import steps
 from picluster.provision.facts import AgentFact, Facts, FactsQuery
@@ -152,3 +157,31 @@ def test_a_plan_that_cannot_be_made_is_told(stage: Upgraded) -> None:
         up = ClusterProvisioner(stage.inventory, pool, Small([Software()], prepare=refuse), "me@here", stage.reach)
         report = Upgrade(stage.inventory, up, Cluster(pool, stage.inventory)).apply(up.survey(stage.inventory.nodes))
     assert {one.text for one in report.nodes} == {"no wheel fits"}
+
+
+class WithApp(Upgraded):
+    """Its app fails as soon as the node `fatal` has the new software."""
+
+    def __init__(self, directory: Path, fatal: str) -> None:
+        super().__init__(directory)
+        self.inventory = replace(self.inventory, services=(Service("cron", "cron.service", RunMode.ONCE, "web"),))
+        self.fatal = fatal
+
+    def program(self, name: str, line: str) -> tuple[int, Sequence[str]]:
+        code, lines = super().program(name, line)
+        answer = json.loads(lines[0])
+        state = ServiceState.FAILED if self.fatal in self.new() else ServiceState.RUNNING
+        reasons = (Reason(Code.KEEPS_CRASHING),) * (state is ServiceState.FAILED)
+        view = ServiceView(
+            "cron", "cron.service", RunMode.ONCE, "web", nodes=(ServiceNodeView("pi1", state, reasons=reasons),)
+        )
+        answer["status"]["cluster"]["services"] = [to_plain(view)]
+        return code, [json.dumps(answer)]
+
+
+@pytest.mark.parametrize(("fatal", "upgraded", "code"), [("", 3, 0), ("pi2", 1, 1), ("pi1", 3, 1)])
+def test_it_goes_on_only_while_the_apps_answer(tmp_path: Path, fatal: str, upgraded: int, code: int) -> None:
+    stage = WithApp(tmp_path, fatal)
+    report = stage.upgrade()
+    assert (len(stage.new()), report.exit_code, sum("cron" in text for text in report.troubles)) == (upgraded, code, code)
+    assert (stage.upgrade().exit_code, len(stage.new())) == (0, 3), "an app that was down before holds nothing up"

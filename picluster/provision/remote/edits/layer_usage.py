@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
+import shutil
 import stat
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -13,10 +14,11 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.card.containers import StoredContainer, list_containers
-from picluster.provision.remote.edits.places import locate_in_volume
+from picluster.provision.remote.edits.places import classify_mounts, locate_in_volume
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
+SET_ASIDE = "/var/lib/containers/picluster-layers"
 CACHE = re.compile(
     r"""/(?:dev|run|var/(?:lib/(?:apt|logrotate|php/sessions)|lock|run))/.*
     | .*/(?:\.?caches?|__pycache__|\.npm|logs?|te?mp|supervise)/.*
@@ -32,7 +34,26 @@ DEPTH = 4
 
 
 def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    channel.send("layers", usage=measure_layers(node, request["layers"]))
+    if "local_layers" in request:
+        channel.send(
+            "layers", usage={name: _measure_local(node, name, path) for name, path in request["local_layers"].items()}
+        )
+    else:
+        channel.send("layers", usage=measure_layers(node, request["layers"]))
+
+
+def _measure_local(node: Node, name: str, volume: str) -> dict[str, Any]:
+    """A container of 0.7.0 has its files in Podman's layer until its first start after the upgrade."""
+    folders = [container.layer for container in list_containers(node) if container.name == name]
+    folders.append(node.locate(f"{SET_ASIDE}/{name}/current/files"))
+    top = node.locate(volume)
+    space = shutil.disk_usage(next(folder for folder in (top, *top.parents) if folder.exists()))
+    return {
+        "bytes": max(sum(status.st_blocks * 512 for _, status in list_files(folder)) for folder in folders),
+        "used_bytes": space.used,
+        "free_bytes": space.free,
+        "is_mounted": bool(classify_mounts(node).get(volume)),
+    }
 
 
 def measure_layers(node: Node, layers: Mapping[str, Sequence[str]]) -> dict[str, list[dict[str, Any]]]:
