@@ -33,8 +33,6 @@ from picluster.inventory.survival import can_survive_node_failure, describe_surv
 from picluster.services.links.calls import list_distant_partners
 from picluster.services.links.machine_ports import describe_localhost
 
-TEMPORARY_FILES = ("reset at each start", "/tmp, /var/tmp, /run")  # noqa: S108  this is no path
-
 
 def add_app(
     path: Path,
@@ -79,7 +77,7 @@ def add_app(
     show_lines(
         f"{path}  now has the app {name} (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
         *(f"    {line}" for line in planned.sections.splitlines() if verbose),
-        *describe_app(after, name, TEMPORARY_FILES),
+        *describe_app(after, name),
         *describe_conversion_notes(replace(planned.imported, left=warnings, own=planned.imported.own if verbose else ())),
         *describe_keep(services if planned.is_keep_chosen else ())[: None if verbose else 1],
         *describe_mounts(decision for decision in planned.folders.decisions if decision.needs_attention),

@@ -13,7 +13,7 @@ from picluster.inventory.apps import DataFolder, apps_of, services_named
 from picluster.inventory.survival import list_needed_paths, list_possible_hosts
 
 
-def describe_app(inventory: Inventory, name: str, *more_rows: tuple[str, str]) -> list[str]:
+def describe_app(inventory: Inventory, name: str) -> list[str]:
     """Return an indented table of the app's facts, without empty rows."""
     services = services_named(inventory, name)
     floating = inventory.configuration.find_address(services[0].address or "")
@@ -35,7 +35,7 @@ def describe_app(inventory: Inventory, name: str, *more_rows: tuple[str, str]) -
         "needs": [path for service in services for path in list_needed_paths(service)],
     }
     filled_rows = [(label, ", ".join(dict.fromkeys(values))) for label, values in rows.items() if any(values)]
-    return format_table([*filled_rows, *more_rows], indent="  ")
+    return format_table(filled_rows, indent="  ")
 
 
 def _name_folder(folder: DataFolder) -> str:
