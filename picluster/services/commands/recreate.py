@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
-from picluster.core.console.dialogue import ask_yes_or_no, show_lines, show_message
+from picluster.core.console.dialogue import ask_yes_or_no, show_lines, show_message, show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
@@ -24,9 +24,17 @@ from picluster.services.commands.running_container import (
 from picluster.services.commands.start_stop import control_services, report_service_results, require_services
 from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.health.readiness_wait import fetch_last_lines
-from picluster.services.layers.requests import LayerSize, MeasureLayer, RequestFreshLayer, WithdrawFreshLayer
+from picluster.services.layers.requests import (
+    ROOM_TO_START_BYTES,
+    LayerSize,
+    MeasureLayer,
+    RequestFreshLayer,
+    WithdrawFreshLayer,
+)
 from picluster.services.orders.control import get_service_view
 from picluster.services.volume_data.incoming_data import CloseVolume, OpenVolume
+
+FREEING_S = 60.0
 
 
 @frozen_dataclass
@@ -87,6 +95,7 @@ class _Recreator:
             "free. Permanently delete the layer, instead of setting it aside?"
         )
         is_offered = size.is_large and self._order.may_ask and not self._order.deletes
+        self._session.watcher.clear_display()
         self._deletes[service.name] = is_offered and ask_yes_or_no(question)
 
     def describe_plan(self, service: Service) -> str:
@@ -109,6 +118,7 @@ class _Recreator:
             for name in names:
                 with suppress(PiclusterError):  # the first error matters
                     self._cluster.ask(None, StartService(name))
+        self._session.watcher.clear_display()
         for service in self._requested:
             if service not in unchanged or self._is_deleted(service):
                 self._report_layer(service)
@@ -125,6 +135,17 @@ class _Recreator:
                 self._send_request(service, node)
         else:
             self._send_request(service, node)
+        if self._is_deleted(service) and (size := self._sizes.get(service.name)) and size.fills_volume:
+            self._await_room(service, node)
+
+    def _await_room(self, service: Service, node: str) -> None:
+        """The space returns when the volume's last snapshot has been replaced, which its closing has begun."""
+        show_progress(f"waiting for the space of the layer of {service.name}")
+        with self._open_layer_volume(service, node):
+            for _ in self._cluster.make_wait(FREEING_S):
+                size = send_to_node(self._session, node, MeasureLayer(service))
+                if size and size.free_bytes >= ROOM_TO_START_BYTES:
+                    return
 
     def _send_request(self, service: Service, node: str) -> None:
         self._requested[service] = node

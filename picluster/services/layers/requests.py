@@ -15,6 +15,7 @@ from picluster.services.updates.node_paths import RECORDS
 
 LARGE_BYTES = 100_000_000
 NOTICEABLE_BYTES = 1_000_000
+ROOM_TO_START_BYTES = 10_000_000
 Value = TypeVar("Value")
 
 
@@ -28,6 +29,10 @@ class LayerSize:
     def is_large(self) -> bool:
         """Whether it is worth asking if the owner wants to keep it."""
         return self.bytes >= min(LARGE_BYTES, max(NOTICEABLE_BYTES, self.free_bytes))
+
+    @property
+    def fills_volume(self) -> bool:
+        return self.free_bytes < ROOM_TO_START_BYTES <= self.bytes
 
 
 class _LayerRequest(RemoteRequest[Value]):

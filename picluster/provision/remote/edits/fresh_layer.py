@@ -50,7 +50,7 @@ def _measure_layer(node: Node, request: dict[str, Any]) -> dict[str, int | None]
     if (layer := _find_layer(node, request)) is None:
         return {"bytes": None, "free_bytes": 0}
     if not layer.exists():
-        return {"bytes": 0, "free_bytes": 0}
+        return {"bytes": 0, "free_bytes": shutil.disk_usage(layer.parent).free if layer.parent.exists() else 0}
     output = node.commands.ask("du", "-sk", str(layer), most_s=swap.LONGEST_S)  # fails if a file vanishes meanwhile
     return {"bytes": int(output.split()[0]) * 1024 if output else None, "free_bytes": shutil.disk_usage(layer).free}
 
