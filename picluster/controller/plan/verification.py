@@ -27,7 +27,13 @@ from picluster.lights.boards import wiring_of
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.plan import ChangeTarget, Plan, TargetKind
-from picluster.services.health.readiness_wait import GetLastLines, SilentService, wait_until_services_answer
+from picluster.services.health.failed_starts import LastLines
+from picluster.services.health.readiness_wait import (
+    GetLastLines,
+    SilentService,
+    fetch_last_lines,
+    wait_until_services_answer,
+)
 from picluster.services.old_addresses.ports import is_only_passed_on
 from picluster.services.rehearsals.waiting import format_takeover_lines, list_takeovers, wait_for_rehearsals
 from picluster.services.updates.requests import IsAtWork
@@ -80,8 +86,16 @@ class Verification:
         take_snapshot = partial(self._cluster.try_snapshot, node)
         show = self._cluster.make_stage_reporter(node)
         self._restart_failed_services(node, plan)
+        last_lines = LastLines(partial(fetch_last_lines, self._cluster))
         silent = wait_until_services_answer(
-            services, take_snapshot, show, self._cluster.pause, time.monotonic, self._is_at_work, untouched
+            services,
+            take_snapshot,
+            lambda text: show(last_lines.add_to(text)),
+            self._cluster.pause,
+            time.monotonic,
+            self._is_at_work,
+            untouched,
+            last_lines.watch,
         )
         uncertified = wait_for_public_certificates(self._inventory, take_snapshot, show, self._cluster.pause, time.monotonic)
         self._end_progress(node)

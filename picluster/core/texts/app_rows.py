@@ -50,6 +50,11 @@ def list_app_rows(services: Sequence[ServiceView]) -> Iterator[tuple[str, Servic
             yield from ((f"{name}/{part.name.removeprefix(f'{name}-')}", part) for part in parts)
 
 
+def name_container(app: str, service: str) -> str:
+    """Return the name by which the owner means this service in a command, such as `immich/database`."""
+    return f"{app}/{service.removeprefix(f'{app}-')}" if app and service != app else service
+
+
 def _merge_data_views(views: Sequence[DataView]) -> DataView | None:
     """Merge the data states of an app's parts, taking the worst of backup, copy, fill and writes. Return None if there are
     none."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
+from picluster.core.texts.app_rows import name_container
 from picluster.core.texts.services import describe_place
 
 
@@ -38,8 +39,29 @@ class FailedStarts:
         self._shown[view.name] = lines
 
 
+class LastLines:
+    """Adds the last line of each service that keeps exiting to the text of a progress display."""
+
+    def __init__(self, fetch_lines: Callable[[str, str], Sequence[str]]) -> None:
+        self._fetch_lines = fetch_lines
+        self._lines: dict[str, Sequence[str]] = {}
+        self._exiting: list[str] = []
+
+    def watch(self, view: ServiceView) -> None:
+        if exits := [report for report in view.nodes if report.find_reason(Code.ENDS_EARLY, Code.KEEPS_CRASHING)]:
+            self._exiting.append(view.name)
+            if view.name not in self._lines:
+                self._lines[view.name] = self._fetch_lines(exits[0].node, view.unit)[-1:]
+
+    def add_to(self, text: str) -> str:
+        """Only the services that were watched since the last call count."""
+        notes = [f"{name} exited after: {line}" for name in self._exiting for line in self._lines[name]]
+        self._exiting.clear()
+        return "; ".join([text, *notes])
+
+
 def advise_on_repair(app: str, service: str) -> str:
-    name = app if service == app else f"{app}/{service.removeprefix(f'{app}-')}"
+    name = name_container(app, service)
     return (
         f"To change a file: picluster edit {name} PATH\n"
         f"To get a shell on its data: picluster services run --entrypoint sh {name}\n"
