@@ -285,7 +285,10 @@ class ServiceLifecycle:
             elif not self._maintenance:
                 effects += start_due_services(held_address, now_ns, views, self._queue.waiting)
                 stopped = [
-                    task for task in held_address.tasks if task.stopped and views.get(task.name, GONE).is_running_or_changing
+                    task
+                    for task in held_address.tasks
+                    if task.stopped and (view := views.get(task.name, GONE)).is_running_or_changing
+                    if view.state not in ("inactive", "failed")  # then its processes are those of `services run`
                 ]
                 if stopped:
                     effects += stop_in_reverse_order(held_address, stopped, now_ns)

@@ -322,3 +322,12 @@ def test_only_short_runs_in_a_row_count_as_a_failure(run_s, fails):
         assert Start(DATABASE) in tenancies.tick(now_ns, BOTH, views())
         states.add(tenancies.build_reports(now_ns, [DATABASE], views())[0].state)
     assert (ServiceState.FAILED in states) is fails
+
+
+def test_a_one_off_command_of_a_stopped_service_runs_until_the_lease_ends():
+    tasks = (STOPPED, DATABASE)
+    one_off = views(database=UP, home=UnitView("inactive", PIDS))
+    tenancies = ServiceLifecycle()
+    tenancies.hold("home", 4 * S, tasks)
+    assert tenancies.tick(0, tasks, one_off) == []
+    assert STOPPED in [effect.task for effect in tenancies.tick(4 * S - KILL_NS, tasks, one_off) if isinstance(effect, Kill)]
