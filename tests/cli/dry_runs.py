@@ -7,7 +7,7 @@ REFUSING = {
     *("completion", "simulate", "key", "key rotate", "certificates", "certificates root", "vpn", "vpn add", "vpn remove"),
     *("node add", "node remove", "node replace", "image list", "image fetch", "image prepare", "image verify"),
     *("notify", "notify add", "notify test", "notify show", "notify versions", "notify remove"),
-    *("services password", "services rehearse", "services exec", "volumes", "volumes open", "volumes close"),
+    *("services password", "services rehearse", "services exec", "services run", "volumes", "volumes open", "volumes close"),
     *("volumes accept", "volumes check", "volumes discard", "volumes move", "volumes start-empty"),
     *("lab up", "lab down", "lab plugs", "lab status", "lab cut", "lab plug", "lab freeze", "lab thaw", "lab reboot"),
     *("lab shell", "lab run", "lab flash", "lab stall", "lab switch"),

@@ -164,8 +164,18 @@ COMMAND = CommandGroup(
         "docs/guides/compose.md.",
     ),
     Subcommand(
+        "run",
+        "run a command in a new container with an app's data, even if the app is stopped",
+        "picluster.services.commands.run_in_container",
+        "    picluster services run wiki/web migrate            run a command with this container's image and data\n"
+        "    picluster services run --entrypoint sh wiki/web    open a shell there\n\n"
+        "This is docker compose run --rm. What the command writes outside the mounts is discarded. It is ended if the\n"
+        "container starts, stops or moves. See docs/guides/compose.md. Exit code: that of the command, or 125 if the node\n"
+        "refuses it.",
+    ),
+    Subcommand(
         "cp",
-        "copy files or folders to or from a running container",
+        "copy files or folders to or from a container, even a stopped one",
         "picluster.services.commands.copy_files",
         "    picluster services cp ./theme gitea:/data/custom    copy a folder into a container\n"
         "    picluster services cp gitea/db:/tmp/dump.sql .      copy a file out of a container\n\n"

@@ -22,6 +22,7 @@ from picluster.core.console.options import flag, option, remainder
 from picluster.core.console.time_arguments import parse_duration_s
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import LimitOption, open_inventory, select_nodes
 from picluster.provision.commands.console import PrefixedOutput, QuietWatcher
@@ -29,6 +30,8 @@ from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.run_command import combine_exit_codes, run_everywhere
+
+IN_CONTAINER = "For docker compose run, use: picluster services run APP COMMAND"
 
 
 def parse_timeout(text: str) -> float:
@@ -48,12 +51,15 @@ class RunOptions(InventoryOption, LimitOption):
         help="give up on a node if the command takes longer than this many seconds (default: no limit)",
     )
     json: bool = flag("--json", help="print each node's output and exit code as JSON, after all nodes have finished")
+    rm: bool = flag("--rm", help="")
     command: tuple[str, ...] = remainder("-- COMMAND", help="the command to run on each node, with its arguments")
 
 
 def run(options: RunOptions) -> int:
     """Run the user's command on the selected nodes, print their output, and return the combined exit code."""
     command = options.command
+    if options.rm:
+        raise PiclusterError(f"this runs a command on the Pis themselves. {IN_CONTAINER}")
     if not command:
         raise PiclusterError("no command given; run: picluster run -- COMMAND")
     path, inventory = open_inventory(options.inventory)
@@ -68,6 +74,8 @@ def run(options: RunOptions) -> int:
     else:
         for text in describe_exit_codes(outcomes):
             show_message(text)
+        if services_named(inventory, command[0]) and not any(outcome.value == 0 for outcome in outcomes.values()):
+            show_message(IN_CONTAINER)
     return combine_exit_codes(outcome.value for outcome in outcomes.values())
 
 

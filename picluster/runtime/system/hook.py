@@ -23,7 +23,8 @@ def run_hook(*jobs: str) -> int:
     """The jobs are "layer", "network" and "workdir". The others include the last."""
     configuration = json.loads(sys.stdin.buffer.read())
     words = read_command_line(os.getppid())
-    name = next((word.removeprefix("--name=") for word in words if word.startswith("--name=")), "")
+    names = (word.removeprefix("--name=") for word in words if word.startswith("--name="))
+    name = next(names, "".join(words[-1:]))  # `podman init` has it as its last word
     try:
         _create_working_directory(configuration)
     except OSError as error:  # Podman fails next, unless a mount has the directory

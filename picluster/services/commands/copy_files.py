@@ -1,4 +1,4 @@
-"""`picluster cp`: copies files into a running container or out of it, on whichever node runs it."""
+"""`picluster cp`: copies files into a container or out of it, on whichever node has it."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import re
 import sys
 import tarfile
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.console.command import Command
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_lines, show_message
@@ -19,18 +21,20 @@ from picluster.core.console.options import DryRunOption, flag, word
 from picluster.core.model.inventory import Node
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import from_plain
+from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.nodes.calls import send
-from picluster.services.commands.running_container import choose_container, find_running_nodes
+from picluster.services.commands.running_container import choose_container, is_container_up, reach_container
 from picluster.services.files.messages import DATA, CopyOrder, CopySummary, describe_error
 from picluster.services.files.requests import CopyRequest, UploadFiles
 from picluster.services.files.system.downloads import choose_owners, open_spool
 from picluster.services.files.system.packing import PIECE_BYTES, Tree, list_tree, pack_tree
 from picluster.services.files.system.unpacking import unpack_tree
+from picluster.services.orders.control import get_service_view
 
 CONTAINER_PATH = re.compile(r"(\w[\w.-]+(?:/[\w.-]+)?):(.*)", re.DOTALL)
 """The form APP:PATH. A name needs two characters, since one letter before the colon is a drive of Windows."""
@@ -56,19 +60,27 @@ def run(options: CopyFilesOptions) -> int:
     path, inventory = open_inventory(options.inventory)
     service = choose_container(inventory, name, path)
     order = replace(order, container=service.name)
-    with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
-        nodes = find_running_nodes(session, service)
+    with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session, ExitStack() as stack:
+        if options.dry_run and not _is_running(session, service):
+            show_lines(f"this would copy {options.source} to {options.destination}; {name} is not running")
+            return 0
+        access = stack.enter_context(reach_container(session, service))
+        nodes = access.nodes
         if len(nodes) > 1 and options.source == STREAM:
             raise PiclusterError(f"{name} runs on several Pis, and the input can be read only once. Copy a folder instead")
         try:
             if order.is_upload:
                 for node in nodes:
-                    _upload(session, node, order, options)
+                    _upload(session, node, CopyRequest(order, access.is_running), options)
             else:
-                _download(session, nodes[0], order, options)
+                _download(session, nodes[0], CopyRequest(order, access.is_running), options)
         except (OSError, tarfile.TarError) as error:
             raise PiclusterError(describe_error(error)) from error
     return 0
+
+
+def _is_running(session: Session, service: Service) -> bool:
+    return is_container_up(get_service_view(Cluster(session.pool, session.inventory).fetch_snapshot(), service.name))
 
 
 def parse_copy_order(options: CopyFilesOptions) -> tuple[str, CopyOrder]:
@@ -96,8 +108,9 @@ def parse_copy_order(options: CopyFilesOptions) -> tuple[str, CopyOrder]:
     )
 
 
-def _upload(session: Session, node: Node, order: CopyOrder, options: CopyFilesOptions) -> None:
+def _upload(session: Session, node: Node, request: CopyRequest, options: CopyFilesOptions) -> None:
     """Copy the local source into the container on this node, and print the result. A dry run only prints the size."""
+    order = request.order
     tree = list_tree(options.source, follow_link=options.follow_link) if order.is_one_tree else Tree()
     if tree.left_out:
         show_message(tree.describe_left_out())
@@ -106,28 +119,28 @@ def _upload(session: Session, node: Node, order: CopyOrder, options: CopyFilesOp
         show_lines(f"this would copy {amount} to {options.destination} on {node.name}")
         return
     pieces = pack_tree(tree) if order.is_one_tree else iter(partial(sys.stdin.buffer.read, PIECE_BYTES), b"")
-    summary = _send_copy_request(session, node, UploadFiles(order, CopyProgress(tree.size_bytes).count_pieces(pieces)))
+    upload = UploadFiles(order, request.is_running, CopyProgress(tree.size_bytes).count_pieces(pieces))
+    summary = send_copy_request(session, node, upload)
     show_lines(f"✓ copied {amount} to {summary.place} of {order.container} on {node.name}")
     if summary.is_temporary:
         show_lines(f"! {summary.place} is not in a volume, so the copy will be lost when the container restarts or moves")
 
 
-def _download(session: Session, node: Node, order: CopyOrder, options: CopyFilesOptions) -> None:
+def _download(session: Session, node: Node, request: CopyRequest, options: CopyFilesOptions) -> None:
     """Copy a path of the container on this node to the local destination or to standard output.
 
     A dry run only prints the size.
     """
-    request = CopyRequest(order)
     if options.dry_run:
-        summary = _send_copy_request(session, node, request)
+        summary = send_copy_request(session, node, request)
         show_lines(f"this would copy {format_size(summary.size_bytes)} from {node.name} to {options.destination}")
     elif options.destination == STREAM:
-        summary = _send_copy_request(session, node, request, sys.stdout.buffer.write)
+        summary = send_copy_request(session, node, request, sys.stdout.buffer.write)
         sys.stdout.buffer.flush()
     else:
         owners = choose_owners(keeps_owners=options.archive)
         with open_spool(options.destination) as spool:
-            summary = _send_copy_request(session, node, request, spool.write)
+            summary = send_copy_request(session, node, request, spool.write)
             spool.seek(0)
             local_path = unpack_tree(spool, options.destination, owners)
         show_lines(f"✓ copied {format_size(summary.size_bytes)} from {node.name} to {local_path}")
@@ -135,7 +148,7 @@ def _download(session: Session, node: Node, order: CopyOrder, options: CopyFiles
         show_message(summary.warning)
 
 
-def _send_copy_request(
+def send_copy_request(
     session: Session, node: Node, request: CopyRequest, write: Callable[[bytes], object] | None = None
 ) -> CopySummary:
     """Run the copy request on the node, and return the node's summary of it. Raises PiclusterError if it fails.
@@ -163,8 +176,8 @@ def _send_copy_request(
     )[node.name]
     if outcome.value and summaries:
         return summaries[-1]
-    if any("No module named 'picluster" in line for line in error_lines):
-        raise PiclusterError(f"{node.name} runs an older release that cannot copy files. Run picluster upgrade")
+    if any("No module named" in line and "picluster" in line for line in error_lines):
+        raise PiclusterError(f"{node.name} runs an older release that cannot do this copy. Run picluster upgrade")
     reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or WAS_KILLED
     raise PiclusterError(f"the copy failed on {node.name}: {reason}")
 

@@ -1,7 +1,8 @@
-"""Edit a file in a service's volume, on whichever Pi has the data.
+"""Edit a file of an app or service, on whichever Pi has the data.
 
     picluster edit home-assistant configuration.yaml             open the file in your editor (VISUAL or EDITOR)
     picluster edit home-assistant /config/secrets.yaml --print   only show the file
+    picluster edit wiki/web /etc/wiki.conf                       edit a file in this container's writable layer
     picluster edit home-assistant scripts.yaml --from FILE       replace or create the file from a local one
 
 It also works while the service is stopped or has failed. The file keeps its owner and mode, and is not replaced if the
@@ -12,8 +13,15 @@ Exit code 0: done; 1: saved, but the service is not running; 2: nothing was save
 
 from __future__ import annotations
 
+import errno
+import io
 import sys
+import tarfile
+import time
+from collections.abc import Callable
 from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
 from pathlib import Path, PurePosixPath
 
 from picluster.agent.clients.cluster import Cluster
@@ -21,21 +29,36 @@ from picluster.agent.requests import StartService
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import Completion, flag, option, word
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
 from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption
-from picluster.inventory.value_reader import suggest_option
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
-from picluster.provision.commands.ssh_session import open_session
+from picluster.provision.commands.ssh_session import Session, open_session
+from picluster.services.commands.copy_files import send_copy_request
+from picluster.services.commands.running_container import ContainerAccess, choose_service, is_container_up, reach_container
+from picluster.services.files.messages import FIXES, CopyOrder
+from picluster.services.files.requests import CopyRequest, UploadFiles
+from picluster.services.health.failed_starts import FailedStarts
+from picluster.services.health.readiness_wait import fetch_last_lines
 from picluster.services.orders.control import change_service_state, get_service_view
 from picluster.services.system.editor import edit_in_editor
-from picluster.services.volume_data.volume_files import MOST_BYTES, VolumeFile, VolumeFiles, locate_volume_file
+from picluster.services.volume_data.volume_files import (
+    MOST_BYTES,
+    VolumeFile,
+    VolumeFiles,
+    is_outside_mounts,
+    locate_volume_file,
+)
 
 
 class EditOptions(InventoryOption):
     service: str = word(
-        "SERVICE", completes=Completion.SERVICES, help="the service whose volume has the file, such as home-assistant"
+        "SERVICE",
+        completes=Completion.SERVICES,
+        help="the app or service that has the file, such as home-assistant or wiki/web",
     )
     file: str = word(
         "PATH", help="the file: a path relative to the service's first volume, or the path as the service sees it"
@@ -61,10 +84,11 @@ class EditOptions(InventoryOption):
 def run(options: EditOptions) -> int:
     """Run `picluster edit`: print or change a file in a volume, restart the service if asked, and return the exit code."""
     path, inventory = open_inventory(options.inventory)
-    services = {service.name: service for service in inventory.services}
-    if (name := options.service) not in services:
-        raise PiclusterError(f"there is no service {name} in {path}. {suggest_option(name, list(services))}")
-    file = locate_volume_file(services[name], options.file)
+    service = choose_service(inventory, options.service, path)
+    name = service.name
+    if service.layer and is_outside_mounts(service, options.file):
+        return _edit_layer_file(path, inventory, service, options)
+    file = locate_volume_file(service, options.file)
     new_content = read_source_file(options.source)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
@@ -80,15 +104,84 @@ def run(options: EditOptions) -> int:
                 cluster.ask(None, StartService(name))
             return 0
         show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
-        if not files.stopped and get_service_view(cluster.fetch_snapshot(), name).stopped:
-            show_message(f"{name} is still stopped. To start it: picluster services start {name}")
-        elif files.stopped or options.restart:
-            view = change_service_state(cluster, "start" if files.stopped else "restart", name)
-            show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
-            return 0 if view.runs_on else 1
-        else:
-            show_message(f"If {name} reads it only at startup: picluster services restart {name}")
+        return _apply_edit(cluster, name, "start" if files.stopped else "restart" * options.restart, options.service)
+
+
+def _apply_edit(cluster: Cluster, name: str, action: str, typed_name: str) -> int:
+    """`action` is "start" for a service that the edit has stopped, "restart" if the owner wants that, or empty."""
+    if action != "start" and get_service_view(cluster.fetch_snapshot(), name).stopped:
+        show_message(f"{name} is still stopped. To start it: picluster services start {typed_name}")
+    elif action:
+        failed_starts = FailedStarts(partial(fetch_last_lines, cluster), show_lines)
+        view = change_service_state(cluster, action, name, watch=failed_starts.watch)
+        show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
+        failed_starts.report([view], advises=False)
+        return 0 if view.runs_on else 1
+    else:
+        show_message(f"If {name} reads it only at startup: picluster services restart {typed_name}")
     return 0
+
+
+def _edit_layer_file(path: Path, inventory: Inventory, service: Service, options: EditOptions) -> int:
+    new_content = read_source_file(options.source)
+    with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
+        cluster = Cluster(session.pool, inventory)
+        was_up = is_container_up(view := get_service_view(cluster.fetch_snapshot(), service.name))
+        with reach_container(session, service) as access:
+            file = LayerFile(session, access, service.name, options.file)
+            if options.print:
+                _print_content(file.read(), f"{options.file} does not exist in {service.name}")
+            if options.print or not _edit_content(options.file, file.read(), new_content, file.replace):
+                return 0
+        show_lines(f"✓ {options.file} is saved in the layer of {service.name}, which an update of the container replaces")
+        action = "restart" * options.restart if was_up or view.stopped else "start"
+        return _apply_edit(cluster, service.name, action, options.service)
+
+
+class LayerFile:
+    """A file outside a container's mounts. It is reached as by `cp`, since an overlay has to make all changes itself."""
+
+    def __init__(self, session: Session, access: ContainerAccess, container: str, path: str) -> None:
+        self._send = partial(send_copy_request, session, access.nodes[0])
+        self._is_running = access.is_running
+        self._order = CopyOrder(container, path, is_upload=False, follow_link=True)
+        self._mode = 0o644
+
+    def read(self) -> bytes | None:
+        """Return None if there is no such file."""
+        archive = io.BytesIO()
+
+        def receive(piece: bytes) -> None:
+            if archive.tell() + len(piece) > 2 * MOST_BYTES:
+                raise PiclusterError(too_large)
+            archive.write(piece)
+
+        too_large = f"{self._order.path} is not a regular file of at most {MOST_BYTES // 1024} KiB. Use picluster cp"
+        try:
+            self._send(CopyRequest(self._order, self._is_running), receive)
+        except PiclusterError as error:
+            if FIXES[errno.ENOENT] in str(error):
+                return None
+            raise
+        archive.seek(0)
+        with tarfile.open(fileobj=archive) as files:
+            entry = files.getmembers()[0]
+            if not entry.isreg() or entry.size > MOST_BYTES or (content := files.extractfile(entry)) is None:
+                raise PiclusterError(too_large)
+            self._mode = entry.mode
+            return content.read()
+
+    def replace(self, old: bytes | None, new: bytes) -> None:
+        if self._is_running and self.read() != old:
+            raise PiclusterError(f"{self._order.path} was changed on the node in the meantime")
+        archive = io.BytesIO()
+        with tarfile.open(fileobj=archive, mode="w") as files:
+            entry = tarfile.TarInfo(PurePosixPath(self._order.path).name)
+            entry.size = len(new)
+            entry.mode = self._mode
+            entry.mtime = int(time.time())
+            files.addfile(entry, io.BytesIO(new))
+        self._send(UploadFiles(replace(self._order, is_upload=True), self._is_running, [archive.getvalue()]))
 
 
 def read_source_file(source: Path | None) -> bytes | None:
@@ -113,12 +206,15 @@ def check_size_limit(content: bytes) -> bytes:
 def print_volume_file(files: VolumeFiles, file: VolumeFile) -> bool:
     """Write the file to standard output, and return False, since nothing changes. Raises PiclusterError if it is
     missing."""
-    content = files.read(file)
+    _print_content(files.read(file), f"{file.volume.path}/{file.path} does not exist on {files.node}")
+    return False
+
+
+def _print_content(content: bytes | None, if_missing: str) -> None:
     if content is None:
-        raise PiclusterError(f"{file.volume.path}/{file.path} does not exist on {files.node}")
+        raise PiclusterError(if_missing)
     sys.stdout.buffer.write(content)
     sys.stdout.flush()
-    return False
 
 
 def edit_volume_file(files: VolumeFiles, file: VolumeFile, replacement: bytes | None) -> bool:
@@ -127,14 +223,17 @@ def edit_volume_file(files: VolumeFiles, file: VolumeFile, replacement: bytes | 
     Returns whether it has changed, and prints a message if not. A missing file is created, unless the user leaves it empty
     in the editor. Raises PiclusterError if the new content is too large.
     """
-    old = files.read(file)
-    with (
-        edit_in_editor(PurePosixPath(file.path).name, old or b"") if replacement is None else nullcontext(replacement) as new
-    ):
+    return _edit_content(file.path, files.read(file), replacement, partial(files.replace, file))
+
+
+def _edit_content(
+    path: str, old: bytes | None, replacement: bytes | None, save: Callable[[bytes | None, bytes], None]
+) -> bool:
+    with edit_in_editor(PurePosixPath(path).name, old or b"") if replacement is None else nullcontext(replacement) as new:
         if new == old or (old is None and replacement is None and not new):
             show_message("nothing has changed")
             return False
-        files.replace(file, old, check_size_limit(new))
+        save(old, check_size_limit(new))
     return True
 
 

@@ -1,4 +1,4 @@
-"""Reads the arguments of `picluster exec` as Docker does: first options, then the name, and all the rest is the command."""
+"""Reads the arguments of `exec` and `services run` as Docker does: options, the name, and all the rest is the command."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import resolve_inventory_name
 
 INVENTORY_OPTIONS = ("-i", "--inventory")
-OPTIONS_WITH_VALUE = (*INVENTORY_OPTIONS, "-u", "--user", "--workdir", "-e", "--env")
+OPTIONS_WITH_VALUE = (*INVENTORY_OPTIONS, "-u", "--user", "--workdir", "-e", "--env", "--entrypoint")
 TERMINAL_SWITCHES = re.compile(r"-[itT]+|--interactive|--tty")
 """Docker's switches, of which only -T matters: input is always passed on, and a terminal is used if there is one."""
 

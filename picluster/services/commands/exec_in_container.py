@@ -26,8 +26,9 @@ from picluster.services.commands.service_options import ServiceArgument
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
 
 
-class ExecOptions(ServiceArgument):
-    command: tuple[str, ...] = words("COMMAND", help="the command to run in the container, with its arguments (default: sh)")
+class ProcessOptions(ServiceArgument):
+    """The options that `exec` and `services run` share."""
+
     user: str | None = option(
         "-u", "--user", help="run the command as this container user, or as UID:GID (default: the container's user)"
     )
@@ -41,14 +42,27 @@ class ExecOptions(ServiceArgument):
     )
     no_tty: bool = flag("-T", "--no-tty", help="do not allocate a terminal (default: allocate one if you are at a terminal)")
 
+    def uses_terminal(self) -> bool:
+        return sys.stdin.isatty() and sys.stdout.isatty() and not self.no_tty
+
+    def list_podman_options(self) -> list[str]:
+        """Raises PiclusterError for a variable without a value."""
+        if without_value := [pair for pair in self.env if "=" not in pair]:
+            raise PiclusterError(f"-e {without_value[0]} has no value. Use -e {without_value[0]}=VALUE")
+        settings = (*(("env", pair) for pair in self.env), ("user", self.user), ("workdir", self.workdir))
+        return [f"--{name}={value}" for name, value in settings if value]
+
+
+class ExecOptions(ProcessOptions):
+    command: tuple[str, ...] = words("COMMAND", help="the command to run in the container, with its arguments (default: sh)")
+
 
 def run(options: ExecOptions) -> int:
     """Run `picluster exec`: run the command on this node or over SSH on the node with the container."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
-    if without_value := [pair for pair in options.env if "=" not in pair]:
-        raise PiclusterError(f"-e {without_value[0]} has no value. Use -e {without_value[0]}=VALUE")
+    podman_options = options.list_podman_options()
     service = choose_container(inventory, options.service, path)
-    at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not options.no_tty
+    at_terminal = options.uses_terminal()
     # The program of release 0.6.0 would look for containers in the runtime folder of root's login.
     command = [
         "env",
@@ -57,10 +71,7 @@ def run(options: ExecOptions) -> int:
         "--interactive",
         *["--tty"] * at_terminal,
     ]
-    command += [f"--env={pair}" for pair in options.env]
-    command += [f"--user={options.user}"] if options.user else []
-    command += [f"--workdir={options.workdir}"] if options.workdir else []
-    command += [service.name, *(options.command or ["sh"])]
+    command += [*podman_options, service.name, *(options.command or ["sh"])]
     as_root = ["sh", "-c", AS_ROOT, "-", *command]
     if path == NODE_INVENTORY:
         _require_local_container(service)

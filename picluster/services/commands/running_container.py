@@ -1,16 +1,22 @@
 """Finds the container that a name means, and the node that runs it or has its data."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar, cast
 
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
+from picluster.agent.requests import StartService
 from picluster.core.app_marks import describe_refusal
+from picluster.core.conditions.reasons import Code
+from picluster.core.console.dialogue import show_message
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.services import Service
-from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.services import RunMode, Service, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.texts.app_rows import name_container
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.calls import send_quietly
@@ -23,7 +29,14 @@ Value = TypeVar("Value")
 
 
 def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
-    """Return the container service that the name means. Raises PiclusterError if there is none, or the name is ambiguous.
+    """Like `choose_service`, for a command that needs a container."""
+    if (service := choose_service(inventory, name, path)).container is None:
+        raise PiclusterError(f"{name} does not run in a container. Log in to its node: picluster ssh NODE")
+    return service
+
+
+def choose_service(inventory: Inventory, name: str, path: Path) -> Service:
+    """Return the one service that the name means. Raises PiclusterError if there is none, or the name is ambiguous.
 
     The name of an app means its only container, or the only one that clients use. `path` names the inventory in messages.
     """
@@ -34,8 +47,6 @@ def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
     if service is None:
         choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
         raise PiclusterError(f"{name} has several containers. Choose one of {choices}")
-    if service.container is None:
-        raise PiclusterError(f"{name} does not run in a container. Log in to its node: picluster ssh NODE")
     return service
 
 
@@ -44,8 +55,47 @@ def find_running_nodes(session: Session, service: Service) -> list[Node]:
     node_names = get_service_view(Cluster(session.pool, session.inventory).fetch_snapshot(), service.name).active_on
     nodes = [node for node in session.inventory.nodes if node.name in node_names]
     if not nodes:
-        raise PiclusterError(f"{service.name} is not running on any node; picluster services shows why")
+        name = name_container(service.app, service.name)
+        advice = f"To run a command on its data anyway: picluster services run {name} COMMAND"
+        raise PiclusterError(f"{name} is not running on any node; picluster ps shows why. {advice}")
     return nodes
+
+
+@frozen_dataclass
+class ContainerAccess:
+    nodes: list[Node]
+    is_running: bool
+    """Whether the container runs on these nodes. Otherwise they can run a one-off container with its data."""
+
+
+@contextmanager
+def reach_container(session: Session, service: Service) -> Iterator[ContainerAccess]:
+    """Yield where the container's data can be used. One that keeps exiting is stopped for the block, since each of its
+    exits would close the volumes."""
+    cluster = Cluster(session.pool, session.inventory)
+    snapshot = cluster.fetch_snapshot()
+    view = get_service_view(snapshot, service.name)
+    names: Sequence[str] = view.active_on
+    with ExitStack() as stack:
+        if is_down := not is_container_up(view):
+            refuse_unless_in_control(snapshot, [service], needs_orders=not view.stopped)
+            if not view.stopped:
+                show_message(f"{service.name} is not running, and is kept from starting until this has ended")
+                stack.callback(cluster.ask, None, StartService(service.name))
+                stop_services(cluster, [service.name])
+            is_once = service.run is RunMode.ONCE
+            able = (report.node for report in view.nodes if report.state is not ServiceState.MISSING)
+            names = [bring_address_to_data(cluster, service)] if is_once else list(able)
+        if not (nodes := [node for node in session.inventory.nodes if node.name in names]):
+            raise PiclusterError(f"no node can run {service.name}. See picluster ps")
+        is_oneshot = service.container is not None and service.container.oneshot
+        has_ended = is_oneshot or any(report.find_reason(Code.WORK_DONE) for report in view.nodes)
+        yield ContainerAccess(nodes, not (is_down or has_ended))
+
+
+def is_container_up(view: ServiceView) -> bool:
+    keeps_exiting = any(report.find_reason(Code.ENDS_EARLY) for report in view.nodes)
+    return bool(view.active_on) and not (view.stopped or keeps_exiting)
 
 
 def list_dependencies(inventory: Inventory, services: Sequence[Service]) -> list[Service]:
@@ -64,12 +114,12 @@ def list_dependencies(inventory: Inventory, services: Sequence[Service]) -> list
     return [service for service in ordered.values() if service not in services]
 
 
-def refuse_unless_in_control(snapshot: ClusterSnapshot, services: Sequence[Service]) -> None:
-    """Raise PiclusterError if the nodes would not follow an order to stop or start these services."""
+def refuse_unless_in_control(snapshot: ClusterSnapshot, services: Sequence[Service], *, needs_orders: bool = True) -> None:
+    """Raise PiclusterError if Docker has these services, or the nodes would follow no order to stop or start them."""
     for service in services:
         if absence := get_service_view(snapshot, service.name).absence:
             raise PiclusterError(describe_refusal(absence))
-    if any(node.maintenance_s is not None for node in snapshot.nodes):
+    if needs_orders and any(node.maintenance_s is not None for node in snapshot.nodes):
         raise PiclusterError("no service is stopped or started during maintenance. End it first: picluster maintenance off")
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from picluster.core.model.serialization import to_plain
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
+from picluster.services.containers.one_off import OneOff
 from picluster.services.files.messages import CopyOrder
 
 PROGRAM = ("/opt/picluster/bin/python3", "-I", "-B", "-m", "picluster.services.files.system.container_side")
@@ -18,10 +19,13 @@ class CopyRequest(CommandRequest[bool]):
     rights = Rights.ROOT
     is_stream = True
     order: CopyOrder
+    is_running: bool
+    """Whether the container runs. Otherwise the node sets one up with its layer and mounts."""
 
     def command(self) -> str:
         """Return the shell command that runs the node's side of the copy, with the order as JSON."""
-        return shlex.join([*PROGRAM, json.dumps(to_plain(self.order))])
+        words = (*PROGRAM, json.dumps(to_plain(self.order)))
+        return shlex.join(words if self.is_running else OneOff(self.order.container, words, is_for_files=True).list_words())
 
     def read(self, reply: Reply) -> bool:
         """Tell whether the copy has succeeded."""

@@ -40,6 +40,14 @@ class VolumeFile:
     """The path relative to the volume's directory."""
 
 
+def is_outside_mounts(service: Service, typed_path: str) -> bool:
+    """Tell whether the path is one of the container's own, as opposed to one of a mount or of the node."""
+    if service.container is None or not typed_path.startswith("/"):
+        return False
+    places = (*service.container.mount_targets, *dict((*service.files, *service.secrets)))
+    return not any(is_within(typed_path, place) for place in (*places, *(volume.path for volume in service.volumes)))
+
+
 def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
     """Find the volume and relative path of a file of the service. Raises PiclusterError if it is in no volume.
 

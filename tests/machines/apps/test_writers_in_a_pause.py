@@ -94,7 +94,7 @@ class Writers:
         self.pi.host_path_of("/root/head.tar").write_bytes(pack_endless_file())
         order = CopyOrder(container="album", path="/data", is_upload=True, is_one_tree=False)
         stream = "cat /root/head.tar; while head -c 100000 /dev/zero; do sleep 0.1; done"
-        self.start_on_node("sh", "-c", f"({stream}) | {CopyRequest(order).command()}")
+        self.start_on_node("sh", "-c", f"({stream}) | {CopyRequest(order, is_running=True).command()}")
         detached = f"({WRITE.format('/data/exec')}) >/dev/null 2>&1 &"
         self.owner.asks(f"exec -T album sh -c {shlex.quote(detached)}", 0)
 
