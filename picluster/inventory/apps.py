@@ -198,6 +198,12 @@ def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
     return tuple(ordered)
 
 
+def suggest_whole_app(inventory: Inventory, name: str) -> str:
+    """Return advice if the name is that of a container, for a command that takes only apps."""
+    app = next((service.app for service in services_named(inventory, name)), "")
+    return f"{name} is part of {app}. Name the whole app" if app and app != name else ""
+
+
 def find_service_with_data(inventory: Inventory, name: str) -> str:
     """Return the name of a service whose backups contain the data of the named app or service.
 

@@ -23,7 +23,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.portable.console import has_keyboard
 from picluster.core.texts.volume_status import advise_on_room
 from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
-from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named
+from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named, suggest_whole_app
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.commands.chosen_nodes import open_inventory
@@ -109,7 +109,7 @@ def _find_app_with_data(inventory: Inventory, name: str, path: Path) -> AppSourc
     apps = apps_of(inventory)
     if name not in apps:
         fix = suggest_option(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
-        raise PiclusterError(f"there is no app {name} in {path}. {fix}")
+        raise PiclusterError(f"there is no app {name} in {path}. {suggest_whole_app(inventory, name) or fix}")
     if not any(folder.origin for folder in apps[name].data):
         raise PiclusterError(f"the Compose file of {name} mounts no folders or named volumes, so there is nothing to copy")
     return apps[name]

@@ -24,7 +24,10 @@ from picluster.core.console.options import JsonOption, flag
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.commands.status import advise_if_no_node_answered
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import services_named
 from picluster.inventory.commands.expansion_cache import read_inventory_for_listing
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.files import read_inventory
 from picluster.services.commands.service_lines import print_service_states
 from picluster.services.commands.service_options import OptionalServiceArgument
 
@@ -46,7 +49,12 @@ def run_list(options: ListOptions) -> int:
 
 def run_ps(options: PsOptions) -> int:
     """Run `picluster ps`: print a table of all apps, or the state of the named one, and return the exit code."""
-    return list_services(options, partial(print_service_states, as_json=options.json, name=options.service, is_brief=True))
+    name = options.service
+    if name and "/" in name and not uses_local_agent(options.inventory, options.run_dir):
+        # Only the inventory knows which container has the app's own name.
+        for service in services_named(read_inventory(find_inventory(options.inventory)), name):
+            name = f"{service.app}/{service.name}"
+    return list_services(options, partial(print_service_states, as_json=options.json, name=name, is_brief=True))
 
 
 def list_services(options: ListOptions, show: Callable[[ClusterSnapshot], int]) -> int:

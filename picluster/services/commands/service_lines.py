@@ -31,6 +31,7 @@ from picluster.core.texts.services import (
     is_well,
 )
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import part_name
 from picluster.inventory.value_reader import suggest_option
 
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
@@ -41,7 +42,11 @@ GROUPING_THRESHOLD = 3
 
 def _select_services(snapshot: ClusterSnapshot, name: str | None) -> Sequence[ServiceView]:
     """Return the services of the app or service with this name, or all without a name. Raises PiclusterError if unknown."""
-    views = [view for view in snapshot.services if not name or name.replace("/", "-") in (view.app, view.name)]
+    app, _, part = (name or "").partition("/")
+    if part:
+        views = [view for view in snapshot.services if (view.app, view.name) == (app, part_name(app, part))]
+    else:
+        views = [view for view in snapshot.services if not name or name in (view.app, view.name)]
     if name and not views:
         names = list(dict.fromkeys(view.app_name for view in snapshot.services))
         raise PiclusterError(

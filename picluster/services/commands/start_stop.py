@@ -101,9 +101,8 @@ def report_service_results(views: Sequence[ServiceView], action: str, name: str 
     An app that is well gets one line for all of its containers. `action` is `start`, `stop` or `restart`, and decides which
     state is a success.
     """
-    return max(
-        (report_service_result(replace(view, name=label), action, name) for label, view in list_app_rows(views)), default=0
-    )
+    rows = [(name, views[0])] if "/" in name and len(views) == 1 else list_app_rows(views)
+    return max((report_service_result(replace(view, name=label), action, name) for label, view in rows), default=0)
 
 
 def report_service_result(service: ServiceView, action: str, name: str = "") -> int:

@@ -31,7 +31,7 @@ from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError, UnfinishedMoveError
-from picluster.inventory.apps import AppSource, apps_of
+from picluster.inventory.apps import AppSource, apps_of, suggest_whole_app
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggest_option
@@ -100,7 +100,8 @@ def _check_app_names(inventory: Inventory, names: Sequence[str]) -> None:
     apps_on_pis = [name for name, app in apps_of(inventory).items() if not app.origin]
     for name in names:
         if name not in apps_on_pis:
-            raise PiclusterError(f"there is no app {name} on the Pis. {suggest_option(name, apps_on_pis or ['ps'])}")
+            fix = suggest_whole_app(inventory, name) or suggest_option(name, apps_on_pis or ["ps"])
+            raise PiclusterError(f"there is no app {name} on the Pis. {fix}")
 
 
 def choose_apps_to_export(names: Sequence[str], marks: Mapping[str, AppMark], host: str) -> list[str]:
