@@ -37,7 +37,7 @@ class House(ThreeAgents):
         self.inventory = inventory(more=services)
         super().__init__(self.inventory, seed=1)
         self.client = Agents(self.send, lambda seconds: self.run(seconds * 1_000), lambda: self.clock.ns / SECOND)
-        self.run(1_000)
+        self.run(2_000)  # a peer may miss the first report, and get the next after 1.5 s
 
     def _ports(self, name):
         return replace(super()._ports(name), orders=self.cards.get(name))
