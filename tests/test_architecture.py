@@ -208,6 +208,7 @@ def test_one_module_enters_containers() -> None:
     assert {place(path) for path in files if entering.search(path.read_text(encoding="utf-8"))} == {
         "services/system/container_entry.py",
         "runtime/system/checks.py",  # its checks are started by the container's own unit
+        "runtime/system/hook.py",  # it creates the working directory before the container exists
         "runtime/systemd/picluster-check-loop",  # the same
         "runtime/system/mounts/database_logs.py",  # it confines SQLite to a folder, within the container's unit
         "apps/moves/proof/observation_script.py",  # it only reads, also on machines without picluster
