@@ -103,6 +103,8 @@ def try_restored_copy(node: NodeBackups, service: Service, version: Version) -> 
     BackupError if the test cannot be made.
     """
     from picluster.backup.commands.on_node import print_progress  # noqa: PLC0415  as above
+    from picluster.provision.remote.edits.restored_layers import fit_layers  # noqa: PLC0415  as above
+    from picluster.provision.remote.node import Node  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.installed_settings import find_installed_service  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.rehearsal_slot import reserve_rehearsal_slot  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.second_copy import SecondCopy, describe_memory_shortage  # noqa: PLC0415  as above
@@ -126,6 +128,9 @@ def try_restored_copy(node: NodeBackups, service: Service, version: Version) -> 
     try:
         print_progress(f"restoring {service.app_name}")
         node.restoring.extract(version, directory := node.data.recreate_directory(place))
+        for volume in service.volumes:
+            containers = [part.name for part in inventory.services if part.layer and part.layer.volume == volume.name]
+            fit_layers(Node(), Path(directory + volume.path), containers, {})  # as a restore would
         print_progress(f"starting a second copy of {' and '.join(part.name for part in startable_parts)}")
         with reserve_rehearsal_slot() as reserved_stage:
             watch_s = 0 if all(part.check for part in startable_parts) else STEADY_S
