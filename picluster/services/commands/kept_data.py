@@ -6,8 +6,10 @@ import json
 import posixpath
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag, option
@@ -15,9 +17,10 @@ from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Node
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import to_plain
+from picluster.core.model.services import Service
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.layout import format_table
-from picluster.errors import PiclusterError, ProvisionError
+from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, identify_controller, lock_cluster, open_session
@@ -97,6 +100,7 @@ def run(options: KeptOptions) -> int:
                 print(json.dumps({"kept": json_pieces, "unseen": warnings}, indent=2))
             else:
                 show_lines(*describe_kept_data(pieces, warnings, time.time()))
+                _name_closed_volumes(session, services or inventory.services)
             return 1 if warnings else 0
         if (piece := next((piece for piece in pieces if piece.id == piece_id), None)) is None:
             raise PiclusterError(
@@ -117,6 +121,15 @@ def run(options: KeptOptions) -> int:
             if options.restore:
                 return _restore_piece(session, piece, ask_owner, options.into, any_version=options.any_version)
             return _delete_piece(session, piece, ask_owner)
+
+
+def _name_closed_volumes(session: Session, services: Sequence[Service]) -> None:
+    with suppress(ControlError):  # the listing names the nodes that do not answer
+        views = Cluster(session.pool, session.inventory).fetch_snapshot().services
+        in_use = {view.address for view in views if view.active_on}
+        closed = (service for service in services if service.layer and service.address not in in_use)
+        if apps := sorted({service.app_name for service in closed if service.locate_layer_files()[0].is_copied}):
+            show_message(f"Layers inside a volume are listed only while its app runs. Not running: {', '.join(apps)}")
 
 
 def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now_s: float) -> Iterator[str]:
