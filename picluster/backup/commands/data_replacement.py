@@ -28,7 +28,7 @@ from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
 from picluster.provision.remote.edits.restored_layers import fit_layers, read_layer_keys
 from picluster.provision.remote.node import Node
-from picluster.services.orders.control import change_service_state, get_service_view
+from picluster.services.orders.control import change_service_state, get_service_view, refuse_while_ending
 
 
 class DataReplacement:
@@ -60,6 +60,7 @@ class DataReplacement:
         node = self._node
         service = self._service
         snapshot = self._agent.fetch_snapshot()
+        refuse_while_ending(snapshot, node.list_data_users(service))
         self._users = [
             name
             for name in node.list_data_users(service)

@@ -23,7 +23,7 @@ from picluster.provision.commands.ssh_session import Session, identify_controlle
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.start_stop import control_services, report_service_results
-from picluster.services.orders.control import get_service_view
+from picluster.services.orders.control import get_service_view, refuse_while_ending
 from picluster.services.volume_data.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, SwapIn
 
 
@@ -64,6 +64,7 @@ def swap_data(
 
     session.ask_for_password(candidate for candidate in inventory.nodes if candidate.name in volume.nodes)
     snapshot = cluster.fetch_snapshot()
+    refuse_while_ending(snapshot, (service.name for service in group_of(inventory.services, volume_user.name).services))
     running_names = [
         service.name
         for service in group_of(inventory.services, volume_user.name).services

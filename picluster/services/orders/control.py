@@ -5,7 +5,7 @@ Any agent takes a request to stop or start, and spreads it. A restart goes to th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from picluster.agent.clients.agents import QUIET_S, STALE_REPORT_S, Agents, holder_of
 from picluster.agent.requests import RestartService, StartService, StopService
@@ -43,6 +43,15 @@ def list_service_nodes(service: ServiceView) -> tuple[str, ...]:
     """Return the nodes on which the service runs or, if it runs nowhere, those on which it tried to start."""
     nodes_that_tried = (node.node for node in service.nodes if node.state in (*ALIVE, ServiceState.FAILED))
     return service.runs_on or tuple(nodes_that_tried)
+
+
+def refuse_while_ending(snapshot: ClusterSnapshot, names: Iterable[str]) -> None:
+    """Raise ControlError if a stopped service still has processes, as during `services run`. No further stop ends those."""
+    for view in (get_service_view(snapshot, name) for name in names):
+        if view.stopped and any(report.state is ServiceState.STOPPING for report in view.nodes):
+            raise ControlError(
+                f"{view.name} is still stopping, or a command runs on its data. Try again when that has ended"
+            )
 
 
 def change_service_state(
