@@ -178,7 +178,7 @@ def test_a_voter_that_hardly_answers_is_named() -> None:
     good = measured()
     silent = VoterPath("pi3", ROUNDS, 0, distribution([]), ((ROUNDS, 1),))
     assert "pi3 rarely responds" in describe_advice(advise(replace(good, paths=(*good.paths, silent))))
-    assert "hardly answers" not in describe_advice(advise(good))
+    assert "rarely responds" not in describe_advice(advise(good))
 
 
 def test_small_figures_are_not_made_up() -> None:
