@@ -141,3 +141,12 @@ def test_a_batch_joins_only_renewals_and_never_holds_what_it_has_let_go(effects,
     with runner.batch():
         runner.run(effects)
     assert calls == expected.replace("HOLD", "services.hold_addresses").split()
+
+
+def test_a_batch_sends_and_renews_nothing_after_an_address_could_not_be_removed():
+    runner, calls = runner_with({"kernel.let_go": REFUSED})
+    runner.run([to.Hold("dns", HOLD.until_ns)])
+    calls.clear()
+    with runner.batch():
+        runner.run([LET_GO, GRANT, LONGER_DNS])
+    assert calls == ["kernel.let_go", "member.handle_let_go_failure", "LOST"]

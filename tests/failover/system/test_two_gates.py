@@ -120,6 +120,25 @@ def test_leases_that_are_renewed_together_take_one_transaction_and_end_as_if_alo
     assert [transactions[number] for number in (1, 2, 3, 5)] == [1, 1, 2, 1]
 
 
+@pytest.mark.needs("root", "nft")
+@isolated
+def test_after_the_wall_clock_was_set_back_a_joint_renewal_leaves_no_later_end_behind() -> None:
+    def play(*, is_joint):
+        gate = Gate()
+        gate.cover(*BOTH)
+        for wall_hours, lease_hours in ((500_000, 1), (499_990, 2)):
+            now, until_ns = Moment(wall_hours * 3_600_000 * MS, 0), lease_hours * 3_600_000 * MS
+            if is_joint:
+                gate.extend_together(now, {floating.name: until_ns for floating in BOTH})
+            for floating in BOTH:
+                gate.open(floating, now, until_ns)
+        ruleset = re.sub(rb"expires \w+", b"", subprocess.check_output(["nft", "list", "ruleset"]))
+        gate.close()
+        return ruleset
+
+    assert play(is_joint=True) == play(is_joint=False)
+
+
 class UnreliableGate(ServiceGate):
     """The kernel rejects its transactions while `is_failing`. All services are in one control group."""
 

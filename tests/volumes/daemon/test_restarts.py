@@ -52,6 +52,13 @@ def test_its_age_is_unknown_after_a_crash(world):
     assert world.sender.writer.current == ("pi1",)
 
 
+def test_its_age_is_unknown_if_the_volume_did_not_stay_mounted(world):
+    world.copies["pi1"].release(world.volume)
+    world.disks["pi1"].mounted = False
+    restart(world, is_clean=False)
+    assert world.sender.writer.current == ("pi1",)
+
+
 def test_a_replica_that_the_voters_have_dropped_stays_out(world):
     world.copies["pi1"].release(world.volume)
     world.majorities["pi1"].write(world.volume, world.sender.writer, ("pi1",))
