@@ -1,6 +1,7 @@
 """Plays mutants in a copy of the project, so that a run that is broken off leaves the work tree as it was."""
 
 import argparse
+import json
 import os
 import shutil
 import signal
@@ -9,21 +10,30 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.mutants.changes import find_changed_lines
 from tests.mutants.play import measure
 from tests.mutants.targets import ROOT, TARGETS, target_of
 from tests.no_reboot import without_permission
 
 COPY = "PICLUSTER_MUTANTS_COPY"
 """The path of the copy, for the process that runs in it."""
+CHANGED = "changed.json"
+"""The changed lines, since the copy has no history."""
 
 
 def main() -> int:
     arguments = parse()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended"))  # so that nothing is left running, nor in its directory
     if os.environ.get(COPY) != str(ROOT):
-        return run_in_copy()
+        try:
+            changed = find_changed_lines(arguments.since) if arguments.since else None
+        except subprocess.CalledProcessError:
+            sys.exit(f"git cannot compare with {arguments.since}. Name a commit of this clone, or leave out --since")
+        return run_in_copy(changed)
     targets = {name: target_of(name) for name in arguments.targets or TARGETS}
-    return measure(targets, arguments.each, arguments.seed, arguments.minutes * 60, rounds=1 if arguments.quick else None)
+    changed = json.loads((ROOT / CHANGED).read_text(encoding="utf-8"))
+    rounds = 1 if arguments.quick else None
+    return measure(targets, arguments.each, arguments.seed, arguments.minutes * 60, rounds, changed=changed)
 
 
 def parse() -> argparse.Namespace:
@@ -36,6 +46,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--each", type=int, default=20, help="how many mutants of each target (%(default)s)")
     parser.add_argument("--seed", type=int, default=1, help="which of them (%(default)s)")
     parser.add_argument("--minutes", type=float, default=55.0, help="how long all may take (%(default)g)")
+    parser.add_argument("--since", metavar="COMMIT", help="only in the lines that have changed since then")
     parser.add_argument("--quick", action="store_true", help="only the first round of each target's tests")
     arguments = parser.parse_args()
     if unknown := [name for name in arguments.targets if target_of(name) is None]:
@@ -45,11 +56,12 @@ def parse() -> argparse.Namespace:
     return arguments
 
 
-def run_in_copy() -> int:
+def run_in_copy(changed) -> int:
     """This program again, where it keeps bytecode, and without the permission to reboot."""
     with tempfile.TemporaryDirectory(prefix="mutants-") as directory:  # short, since tests make sockets below it
         place = Path(directory).resolve() / "picluster"
         shutil.copytree(ROOT, place, symlinks=True, ignore=shutil.ignore_patterns(".*", "__pycache__", "*.egg-info"))
+        (place / CHANGED).write_text(json.dumps(changed), encoding="utf-8")
         environment = {**os.environ, COPY: str(place), "PYTHONPATH": str(place), "PYTHONHASHSEED": "0"}
         for name in ("PYTHONDONTWRITEBYTECODE", "PYTEST_ADDOPTS"):
             environment.pop(name, None)

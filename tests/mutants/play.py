@@ -49,13 +49,16 @@ class Mutant:
         return self.fate not in (Fate.NOTICED, Fate.UNLOADABLE)
 
 
-def measure(targets, each, seed, most_s, rounds=None, spare=SPARE) -> int:
-    """Prints the fates of `each` mutants of each target, and returns the exit code."""
+def measure(targets, each, seed, most_s, rounds=None, spare=SPARE, changed=None) -> int:
+    """Prints the fates of `each` mutants of each target, and returns the exit code. `changed` limits them to these lines,
+    by path."""
     forked.warm_up()
     deadline_s, fates = time.monotonic() + most_s, []
     for name, target in targets.items():
         began_s, remark = time.monotonic(), ""
-        found = [Mutant(path, one) for path in target.files(Path()) for one in mutations(Path(path).read_bytes())]
+        found = [mutant for path in target.files(Path()) for mutant in _find(path, changed)]
+        if changed is not None and not found:
+            continue
         random.Random(f"{seed} {name}").shuffle(found)
         mutants = found[:each]
         try:
@@ -71,6 +74,9 @@ def measure(targets, each, seed, most_s, rounds=None, spare=SPARE) -> int:
             if mutant.fate is not Fate.UNPLAYED:
                 print(f"  {mutant.path}:{mutant.mutation.line}: {mutant.fate}: {mutant.mutation}")
         fates += own
+    if changed is not None and not fates:
+        print("no code of these targets has changed")
+        return 0
     print(f"seed {seed}: {tally(fates)}; {against_aim(fates)}")
     return 0 if is_measured(fates) else 1
 
@@ -91,6 +97,14 @@ def against_aim(fates):
         return "the rate could not be measured"
     percent = 100 * fates.count(Fate.NOTICED) // (len(fates) - fates.count(Fate.UNLOADABLE))
     return f"{percent} % {'meets' if percent >= AIM_PERCENT else 'is below'} the aim of {AIM_PERCENT} %"
+
+
+def _find(path, changed):
+    text = Path(path).read_bytes()
+    for one in mutations(text):
+        last = one.line + text.count(b"\n", one.start, one.end)
+        if changed is None or any(one.line <= line <= last for line in changed.get(path, ())):
+            yield Mutant(path, one)
 
 
 def _left(mutants):

@@ -38,15 +38,15 @@ PROGRAM = """\
 from tests.mutants.play import Cost, measure
 from tests.mutants.targets import Target
 target = Target("rules.py", "test_first.py", "test_second.py")
-raise SystemExit(measure(dict(tiny=target), 99, 1, {most_s}, spare=Cost({wall_s}, 0.5)))
+raise SystemExit(measure(dict(tiny=target), 99, 1, {most_s}, spare=Cost({wall_s}, 0.5), changed={changed}))
 """
 
 
-def measured(place, rules, first, second="", most_s=600, wall_s=60):
+def measured(place, rules, first, second="", most_s=600, wall_s=60, changed=None):
     for name, text in {"picluster/rules.py": rules, "tests/test_first.py": first, "tests/test_second.py": second}.items():
         (place / "copy" / name).parent.mkdir(parents=True, exist_ok=True)
         (place / "copy" / name).write_text(text)
-    command = [sys.executable, "-c", PROGRAM.format(most_s=most_s, wall_s=wall_s)]
+    command = [sys.executable, "-c", PROGRAM.format(most_s=most_s, wall_s=wall_s, changed=changed)]
     environment = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT}:picluster"}
     done = subprocess.run(command, cwd=place / "copy", env=environment, stdout=subprocess.PIPE, text=True, check=False)
     assert (place / "copy/picluster/rules.py").read_text() == rules
@@ -83,6 +83,16 @@ def test_a_run_that_could_not_measure_fails(tmp_path, tests, most_s, why):
     code, lines = measured(tmp_path, RULES, tests, most_s=most_s)
     assert why in lines[0]
     assert (code, lines[-1]) == (1, "seed 1: 0 of 9 noticed, 9 not played; the rate could not be measured")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("lines", "ending"), [([2, 4], "1 of 2 noticed, 1 not reached"), ([11], "0 of 1 noticed"), ([99], "no code of these")]
+)
+def test_only_changed_lines_are_mutated(tmp_path, lines, ending):
+    rules = RULES + "def long(a): return (\n    a)\n"
+    code, said = measured(tmp_path, rules, TESTS, changed={"picluster/rules.py": lines})
+    assert (code, ending in said[-1]) == (0, True), said
 
 
 @pytest.mark.parametrize(("noticed", "words"), [(900, "90 % meets"), (899, "89 % is below")])
