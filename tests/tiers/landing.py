@@ -5,7 +5,6 @@ make release-check.
 """
 
 import argparse
-import json
 import os
 import subprocess
 import sys
@@ -17,7 +16,7 @@ from pathlib import Path
 from tests.support.real_time import ANY_SPEED
 from tests.tiers import ROOT, budget, records
 from tests.tiers.journal import Journal
-from tests.tiers.stages import git, make, run_stage
+from tests.tiers.stages import collect, git, make, run_stage
 from tests.tiers.stories import FIXED, ON_MACHINES, file_of
 
 FEW_FAILURES = "--maxfail=3"
@@ -38,16 +37,6 @@ def changes_since(commit, checkout=ROOT):
         return {}
     fields = (row.split("\t") for row in rows)
     return {path: sum(int(count) if count.isdecimal() else 1 for count in counts) for *counts, path in fields}
-
-
-def list_stories(directory):
-    """Those of the first tier, and those of the second."""
-    file = directory / "tiers.json"
-    command = make("test-all", "--collect-only", "-qq", "-m", "", f"--list-stories={file}", WORKERS=0)
-    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode:
-        sys.exit(f"the tests cannot be collected:\n{done.stdout[-5_000:]}")
-    return json.loads(file.read_text(encoding="utf-8"))
 
 
 def left_out_lines(stories, chosen):
@@ -80,7 +69,7 @@ class Landing:
 
     def plan(self):
         """All stories, and the chosen ones. The seed is not HEAD: a landing that was refused meets the same again."""
-        (first, second), proven = list_stories(self._directory), records.read_proven()
+        (first, second), proven = collect("--list-stories"), records.read_proven()
         queued = budget.queue(first, changes_since(proven), seed=proven)
         return first + second, budget.choose(queued, self.durations, budget.room_s(self.durations))
 

@@ -19,6 +19,7 @@ def pytest_addoption(parser):
     parser.addoption("--commit", default="", help="what is tested, for the journal")
     parser.addoption("--stories", type=Path, metavar="FILE", help="run only the stories that this file has in its lines")
     parser.addoption("--list-stories", type=Path, metavar="FILE", help="write the stories of both tiers there, as JSON")
+    parser.addoption("--list-marks", type=Path, metavar="FILE", help="write the marks of each story there, as JSON")
 
 
 def pytest_configure(config):
@@ -55,6 +56,11 @@ def pytest_collection_modifyitems(config, items):
     if file := config.getoption("list_stories"):
         tiers = ({stories[item] for item in items if is_second_tier(item) is second} - {""} for second in (False, True))
         file.write_text(json.dumps(list(map(sorted, tiers))), encoding="utf-8")
+    if file := config.getoption("list_marks"):
+        marks = defaultdict(set)
+        for item in filter(stories.get, items):
+            marks[stories[item]].update(marker.name for marker in item.iter_markers())
+        file.write_text(json.dumps(marks, default=sorted), encoding="utf-8")
     file = config.getoption("stories")
     wanted = set(file.read_text(encoding="utf-8").splitlines() if file else stories.values())
     unwanted = {item for item in items if stories[item] not in wanted or names[item] in config.stash[PASSED]}
@@ -86,5 +92,6 @@ class Recorder:
                 log.writelines(f"{phase.longreprtext}\n{phase.capstdout}\n" for phase in phases if phase.failed)
 
     def pytest_sessionfinish(self, session):
-        if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and session.config.stash[PASSED]:
+        may_be_empty = session.config.stash[PASSED] or session.config.getoption("stories")
+        if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and may_be_empty:
             session.exitstatus = pytest.ExitCode.OK

@@ -7,8 +7,8 @@ from tests.tiers import ROOT
 
 DURATIONS = ROOT / ".ci/durations"
 PROVEN = ROOT / ".ci/proven"
-PROGRESS = ROOT / ".ci/progress"
-"""The journal of an unfinished release check, without the tests of `make test-all`."""
+STAGE = "release:"
+"""Begins the recorded name of a stage of the release check. Some stages of a landing have the same names, but do less."""
 
 
 def read_durations(file=DURATIONS):
@@ -29,6 +29,13 @@ def story_durations(results):
         seconds[result.story] += result.seconds
     broken = {result.story for result in results if result.outcome != "passed"}
     return {story: total for story, total in seconds.items() if story and story not in broken}
+
+
+def stage_durations(names, results):
+    """Of those stages that have passed at the first try: a later try may skip what has passed."""
+    tries = Counter(result.name for result in results)
+    passed = (result for result in results if result.outcome == "passed" and tries[result.name] == 1)
+    return {STAGE + result.name: result.seconds for result in passed if result.name in names}
 
 
 def read_proven(file=PROVEN):

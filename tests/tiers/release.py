@@ -1,7 +1,7 @@
 """Runs every test on a clone of the last commit, so that work can go on beside it. It takes hours, and needs root.
 
-After an interruption or a fix it continues with what has not passed. Commit .ci/progress to continue in another clone. At
-the end it records the commit in .ci/proven, and the durations in .ci/durations.
+After an interruption or a fix it continues with what has not passed, by its journal in Git's own folder. At the end it
+records the commit in .ci/proven, and the durations in .ci/durations.
 """
 
 import argparse
@@ -9,50 +9,79 @@ import os
 import shutil
 import sys
 import tempfile
+from contextlib import contextmanager
 from pathlib import Path
 
 from tests.tiers import ROOT, records
 from tests.tiers.journal import Journal
-from tests.tiers.stages import git, make, run_stage
+from tests.tiers.shards import DIVIDED, divide, parse_shard
+from tests.tiers.stages import collect, git, make, run_stage
 
 
-def stages(journal, commit, labs):
-    """Commands by name, the quick ones first. Those that get the journal are resumed test by test."""
+def stages(journal, commit, labs, stories=None):
+    """Commands by name, the quick ones first. Those that get the journal are resumed test by test. `stories` is a file that
+    limits the divided stages."""
     resumed = (f"--journal={journal.path}", f"--commit={commit}")
     # Each check has a new seed, and keeps it: a run that has failed is not mended by another seed.
     first = next((result.commit for result in journal.results()), commit)
     whole, seed = (*resumed, "--no-skips"), f"--seed={int(first[:5], 16)}"
+    divided = (*whole, f"--stories={stories}") if stories else whole
+    changed = [f"--since={proven}"] if (proven := records.read_proven()) else []
     return {
         "demo": make("demo"),
         "check": make("check"),
         "simulate": make("simulate", FIRST=seed.removeprefix("--seed=")),
         "test": make("test-all", *resumed),
-        "bare": [".ci/bare", "nohup", "make", "demo", "test", "test-all"],
-        "scenarios": make("scenarios", *whole, STACKS=labs + 1),
-        "machines": make("machines", *whole, "-m", "machine and not emulated and not alone", LABS=labs),
-        "alone": make("test-all", *whole, "-m", "alone or (timed and not machine)", WORKERS=0),
+        "bare": [".ci/bare", "nohup", "make", "demo", "test"],  # .ci/run has make test-all there
+        "scenarios": make("scenarios", *divided, STACKS=labs + 1),
+        "machines": make("machines", *divided, "-m", "machine and not emulated and not alone", LABS=labs),
+        "alone": make("test-all", *divided, "-m", "alone or (timed and not machine)", WORKERS=0),
         "emulated": make("emulated", *whole),
         "cuts": make("cuts"),
         "household": make("household", seed, "--minutes=8"),
         "ordinary-days": make("ordinary-days", seed),
         "data-safety": make("data-safety", seed.removeprefix("--seed=")),
-        "mutants": make("mutants", seed, "--each=5"),
+        "mutants": make("mutants", seed, "--each=5", *changed),
     }
 
 
-def check(commands, names, journal, commit, checkout=ROOT):
-    """Runs those of the named stages that have not passed, also after one has failed."""
-    if not (names := [name for name in names if name not in journal.passed()]):
-        return
+@contextmanager
+def clone_of(commit, checkout=ROOT):
     with tempfile.TemporaryDirectory(prefix="picluster-release-") as directory:
         clone = Path(directory)
         clone.chmod(0o755)  # some tests give up root
         upload = "--upload-pack=git -c safe.directory=\\* upload-pack"
         git("clone", "--quiet", "--no-checkout", "--no-local", upload, ".", clone, checkout=checkout)
         git("checkout", "--quiet", "--detach", commit, checkout=clone)
-        for name in names:
-            if name not in journal.passed():  # by another run, meanwhile
-                journal.add(run_stage(name, commands[name], checkout=clone, commit=commit))
+        yield clone
+
+
+def check(commands, journal, commit, clone):
+    """Runs the stages that have not passed, also after one has failed."""
+    for name, command in commands.items():
+        if name not in journal.passed():  # read each time, since another run may share the journal
+            journal.add(run_stage(name, command, checkout=clone, commit=commit))
+
+
+def choose(arguments, journal, commit, clone):
+    """The commands of this run. A shard's part of a stage has a name of its own, so only an undivided run passes that stage:
+    it runs whatever no shard has run."""
+    commands = stages(journal, commit, arguments.labs)
+    names = arguments.stages or list(commands)
+    if not arguments.shard:
+        return {name: commands[name] for name in names}
+    number, count = arguments.shard
+    durations = records.read_durations(clone / records.DURATIONS.relative_to(ROOT))
+    shards = divide(commands, collect("--list-marks", clone), durations, count)
+    print(f"the shards should take {', '.join(f'{one.seconds / 60:.0f}' for one in shards)} minutes on two cores")
+    own, stories = shards[number - 1], clone / ".git/stories"
+    stories.write_text("\n".join(own.stories), encoding="utf-8")
+    commands = stages(journal, commit, arguments.labs, stories)
+    return {
+        f"{name} {number}/{count}" if name in DIVIDED else name: commands[name]
+        for name in names
+        if name in DIVIDED or name in own.stages
+    }
 
 
 def report(names, journal):
@@ -60,7 +89,7 @@ def report(names, journal):
     latest = journal.latest()
     for name in names:
         result = latest.get(name)
-        print(f"{name:<13} " + (f"{result.outcome} on {result.commit[:8]} in {result.seconds:.0f} s" if result else "open"))
+        print(f"{name:<15} " + (f"{result.outcome} on {result.commit[:8]} in {result.seconds:.0f} s" if result else "open"))
     for result in journal.results():
         if result.outcome == "failed":
             last = latest[result.name]
@@ -75,19 +104,10 @@ def proven_commits(names, journal):
     return list(dict.fromkeys(result.commit for result in journal.results() if result.outcome == "passed"))
 
 
-def save_progress(names, journal, file=records.PROGRESS):
-    """Leaves out the fast tests, which are too many to commit. A finished check has no such file."""
-    file.unlink(missing_ok=True)
-    if not proven_commits(names, journal):
-        for result in journal.results():
-            if result.story or result.name in names:
-                Journal(file).add(result)
-
-
-def load_progress(journal, file=records.PROGRESS):
-    """Adds the results from other clones."""
+def merge(journal, other):
+    """Adds the results from another machine's journal."""
     known = set(journal.results())
-    for result in Journal(file).results():
+    for result in other.results():
         if result not in known:
             journal.add(result)
 
@@ -97,12 +117,20 @@ def parse(words, names):
     parser.add_argument("stages", nargs="*", metavar="STAGE", help=f"only these, of: {', '.join(names)}")
     parser.add_argument("--anew", action="store_true", help="forget an unfinished check, as before a release")
     parser.add_argument("--labs", type=int, default=os.cpu_count(), help="how many at a time (%(default)s)")
+    parser.add_argument("--shard", type=parse_shard, metavar="I/N", help="only the part for machine I of N")
+    parser.add_argument(
+        "--merge", type=Journal, nargs="+", default=[], metavar="JOURNAL", help="first add the results of other machines"
+    )
     parser.add_argument("--dry-run", action="store_true", help="only show what has passed, and what is open")
     arguments = parser.parse_args(words)
     if unknown := [name for name in arguments.stages if name not in names]:
         parser.error(f"there is no stage {', '.join(unknown)}. There are: {', '.join(names)}")
     if arguments.labs < 1:
         parser.error("--labs has to be 1 or more")
+    if empty := [str(journal.path) for journal in arguments.merge if not (journal.path.is_file() and journal.results())]:
+        parser.error(f"there are no results in {', '.join(empty)}. Copy .git/release-check/journal from the other machine")
+    if arguments.dry_run and (arguments.merge or arguments.anew):
+        parser.error("--dry-run shows the journal as it is, so it does not go with --merge or --anew")
     if os.geteuid() != 0 and not arguments.dry_run:
         parser.error("Pis that boot need root. Run: sudo make release-check")
     return arguments
@@ -116,32 +144,39 @@ def main(words):
     names = list(stages(journal, commit, labs=1))
     arguments = parse(words, names)
     if arguments.dry_run:
-        report(names, journal if journal.path.exists() else Journal(records.PROGRESS))
+        if arguments.shard:
+            with clone_of(commit) as clone:
+                names = list(choose(arguments, journal, commit, clone))
+        report(names, journal)
         return 0
     finished = proven_commits(names, journal)
     if state.exists() and (arguments.anew or (finished and commit not in finished)):
         shutil.rmtree(state)
-    if arguments.anew:
-        records.PROGRESS.unlink(missing_ok=True)
     state.mkdir(exist_ok=True)
-    load_progress(journal)
+    for other in arguments.merge:
+        merge(journal, other)
     print(f"checking {commit[:8]}" + (", without the uncommitted changes" if git("status", "--porcelain") else ""))
     try:
-        check(stages(journal, commit, arguments.labs), arguments.stages or names, journal, commit)
+        with clone_of(commit) as clone:
+            commands = choose(arguments, journal, commit, clone)
+            check(commands, journal, commit, clone)
     except KeyboardInterrupt:
-        print("interrupted. To continue: make release-check")
+        print("interrupted. To continue, run the same command without --anew")
         return 130
-    finally:
-        save_progress(names, journal)
-    records.write_durations(records.read_durations() | records.story_durations(journal.latest().values()))
-    report(names, journal)
-    if commits := proven_commits(names, journal):
+    report(commands if arguments.shard else names, journal)
+    is_passed = set(commands) <= journal.passed()
+    if not arguments.shard:
+        measured = records.stage_durations(set(names) - set(DIVIDED), journal.results())
+        records.write_durations(records.read_durations() | measured | records.story_durations(journal.latest().values()))
+    if arguments.shard and is_passed:
+        print(f"This shard has passed. Give {journal.path} and those of the other shards to --merge")
+    elif commits := proven_commits(names, journal):
         records.write_proven(commits)
         print("Everything has passed. Commit the changes in .ci")
     else:
         failures = f" Failed tests are in {log}." if (log := state / "failures.log").exists() else ""
-        print(f"Not everything has passed yet.{failures} To continue: make release-check")
-    return int(bool(set(arguments.stages or names) - journal.passed()))
+        print(f"Not everything has passed yet.{failures} A run without --anew continues from here")
+    return int(not is_passed)
 
 
 if __name__ == "__main__":

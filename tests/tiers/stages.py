@@ -1,9 +1,13 @@
 """Runs the commands of a tier, and measures them."""
 
+import json
 import os
 import shlex
 import subprocess
+import sys
+import tempfile
 import time
+from pathlib import Path
 
 from tests.tiers import ROOT
 from tests.tiers.journal import Result
@@ -23,9 +27,24 @@ def git(*words, checkout=ROOT):
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
+def collect(option, checkout=ROOT):
+    """What one of the plugin's `--list-…` options writes about all tests."""
+    with tempfile.TemporaryDirectory(prefix="picluster-list-") as directory:
+        file = Path(directory, "list.json")
+        command = make("test-all", "--collect-only", "-qq", "-m", "", f"{option}={file}", WORKERS=0)
+        done = subprocess.run(command, cwd=checkout, env=_environment(), stdout=subprocess.PIPE, text=True, check=False)
+        if done.returncode:
+            sys.exit(f"the tests cannot be collected:\n{done.stdout[-5_000:]}")
+        return json.loads(file.read_text(encoding="utf-8"))
+
+
+def _environment():
+    return {key: value for key, value in os.environ.items() if key not in MAKE_VARIABLES}
+
+
 def run_stage(name, command, *, checkout=ROOT, commit="", descriptors=()):
     print(f"── {name}", flush=True)
-    environment = {key: value for key, value in os.environ.items() if key not in MAKE_VARIABLES}
+    environment = _environment()
     began = time.monotonic()
     with subprocess.Popen(command, cwd=checkout, env=environment, stdin=subprocess.DEVNULL, pass_fds=descriptors) as process:
         try:

@@ -7,12 +7,12 @@ import pytest
 
 from tests.tiers import ROOT, budget
 from tests.tiers.landing import left_out_lines
-from tests.tiers.records import read_durations
+from tests.tiers.records import STAGE, read_durations
 from tests.tiers.stories import COVERED, FIXED, MACHINES, ON_MACHINES, file_of, folders_of
 from tests.zoo.apps import APPS
 
 DURATIONS = read_durations()
-STORIES = [name for name in DURATIONS if name not in budget.STAGES]
+STORIES = [name for name in DURATIONS if name not in budget.STAGES and not name.startswith(STAGE)]
 BACKUP, SITES, JOBS, SERVICES = (
     f"{MACHINES}services/test_{name}.py::test" for name in ("backup", "sites", "spread", "services")
 )

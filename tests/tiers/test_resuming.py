@@ -97,16 +97,21 @@ def commit(checkout, text):
     return git("rev-parse", "HEAD", checkout=checkout)
 
 
+def check(stages, journal, commit, checkout):
+    with release.clone_of(commit, checkout) as clone:
+        release.check(stages, journal, commit, clone)
+
+
 def test_a_check_that_is_resumed_after_a_fix_names_both_commits(tmp_path, capsys):
     checkout, journal = tmp_path / "my checkout", Journal(tmp_path / "journal")
     stages = {"picky": ["grep", "mended", "file"], "easy": ["true"]}
     first = commit(checkout, "broken")
     (checkout / "file").write_text("mended, but not committed")
-    release.check(stages, stages, journal, first, checkout)
+    check(stages, journal, first, checkout)
     assert (journal.passed(), release.proven_commits(stages, journal)) == ({"easy"}, [])
 
     second = commit(checkout, "mended")
-    release.check(stages, stages, journal, second, checkout)
+    check(stages, journal, second, checkout)
     assert [result.name for result in journal.results()] == ["picky", "easy", "picky"]
     assert release.proven_commits(stages, journal) == [first, second]
     release.report(stages, journal)
@@ -122,21 +127,17 @@ def test_without_a_known_commit_no_story_is_preferred(tmp_path, proven):
 
 
 def test_a_check_continues_in_another_clone(tmp_path):
-    checkout, progress = tmp_path / "checkout", tmp_path / "progress"
-    here, there = Journal(tmp_path / "here"), Journal(tmp_path / "there")
+    checkout, here, there = tmp_path / "checkout", Journal(tmp_path / "here"), Journal(tmp_path / "there")
     stages = {"easy": ["true"], "picky": ["grep", "mended", "file"]}
     first = commit(checkout, "broken")
-    here.add(Result("a fast test", "passed", 1, first))
     here.add(Result("a machine test", "passed", 600, first, story="a machine test"))
-    release.check(stages, stages, here, first, checkout)
-    release.save_progress(stages, here, progress)
+    check(stages, here, first, checkout)
 
-    release.load_progress(there, progress)
-    assert there.results() == here.results()[1:]
+    release.merge(there, here)
+    assert there.results() == here.results()
     second = commit(checkout, "mended")
-    release.check(stages, stages, there, second, checkout)
-    release.load_progress(there, progress)
+    check(stages, there, second, checkout)
+    release.merge(there, here)
     assert [result.name for result in there.results()] == ["a machine test", "easy", "picky", "picky"]
     assert release.proven_commits(stages, there) == [first, second]
-    release.save_progress(stages, there, progress)
-    assert not progress.exists()
+    assert list(records.stage_durations(stages, there.results())) == ["release:easy"]
