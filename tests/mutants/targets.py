@@ -46,7 +46,7 @@ TARGETS = {
         "agent/hosting/test_data_handovers.py agent/hosting/test_dead_connections.py agent/hosting/test_readiness.py "
         "agent/hosting/test_services.py agent/hosting/test_waiting_clients.py",
     ),
-    "balance": Target("core/balance.py", "controller/commands/test_balance.py"),
+    "balance": Target("core/balance.py", "controller/commands/test_balance.py controller/commands/test_unused_nodes.py"),
     "slow starts": Target("core/slow_starts.py", "core/test_slow_starts.py"),
     "apps/add": Target(
         "inventory/survival.py apps/needs.py apps/commands/disk_choice.py apps/commands/app_batch.py",
@@ -110,11 +110,15 @@ TARGETS = {
         "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py", "services/layers"
     ),
     "moves/plan": Target(
-        "apps/mounts/plan.py apps/moves/proxy_decision.py apps/moves/settings/comparison.py",
+        "apps/mounts/plan.py apps/mounts/old_folders.py apps/mounts/regrouping.py apps/moves/proxy_decision.py "
+        "apps/moves/settings/comparison.py",
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",
     ),
     "runtime": Target("runtime/rules", "runtime", "runtime/test_layers.py runtime/test_links.py"),
-    "services/links": Target("services/links/peers.py services/links/calls.py", "services/links/test_peers.py apps/links"),
+    "services/links": Target(
+        "services/links/peers.py services/links/calls.py services/links/machine_ports.py",
+        "services/links/test_peers.py services/links/test_machine_ports.py apps/links",
+    ),
     "services/card": Target(
         "services/card/system/verification.py provision/remote/card/mending.py",
         "services/card/test_verification.py",
