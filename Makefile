@@ -6,6 +6,8 @@
 ##   make quick                the fast tests alone, as in: make quick ARGS=tests/inventory
 ##   make check                formatting, lint, types (the controller's also for macOS and Windows), and a build without warnings
 ##   make format               fix what the formatter and the linter can fix
+##   make docs                 the manual as a searchable site, in build/site; ARGS=serve shows it while you write
+##   make constraints          pin the developers' tools in constraints.txt anew; ARGS=--upgrade takes their newest versions
 ##   make clean                remove what make has set up here, and the tools' caches
 ##
 ## Longer tests (* needs root):
@@ -21,7 +23,7 @@
 ##   make ordinary-days      * a switch reboots, a card pauses, no Pi dies: never worse than Docker on one Pi
 ##   make data-safety          an owner's random months over the real planners: no program may start on the wrong data
 ##   make mutants              a sample of small mistakes in the code, which the tests have to notice; under an hour
-##   make release-check      * every test, on the last commit; it continues where it stopped; hours
+##   make release-check      * every test, on the last commit; it continues where it stopped; hours. ARGS=--help shows how to shard it
 ##
 ## Benchmarks (* needs root):
 ##   make bench                failover beside keepalived, Pacemaker and ucarp; ARGS=--quick shortens it.
@@ -58,6 +60,9 @@ CUTS   ?= 100
 ARGS   ?=
 FAST   := not slow and not scenario and not machine and not timed
 PROGRAMS := $(PYTHON) -B -m tests.programs
+INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
+# Tests are to meet what a new installation gets: the newest libraries, and the newest setuptools to build with.
+UNPINNED := colorzero gpiozero ifaddr markdown-it-py mdurl pygments pyyaml setuptools tzdata zeroconf
 # Debian's Python comes without pip, but anybody may download the package that has it.
 WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && apt-get download -qq python3-pip-whl && \
     dpkg-deb --extract python3-pip-whl_*.deb seed && wheel=$$(echo seed/usr/share/python-wheels/pip-*.whl) && \
@@ -66,24 +71,38 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-failover bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: docs constraints release-check bench-idle bench-planned-work bench-app-edit bench-failover bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n -E 's/^## ?//p' Makefile
 
-# Two marks: a demo needs no linter, and a Pi-sized machine should not have to fetch one.
+# Separate marks: a demo needs no linter, and a Pi-sized machine should not have to fetch one.
 $(VENV)/console: pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "picluster needs Python 3.11 or newer; set PYTHON=python3.x"; exit 1; }
 	@echo "setting up $(VENV) …"
 	@test -x $(BIN)/pip || $(PYTHON) -m venv $(VENV) >/dev/null 2>&1 || ($(WITHOUT_ENSUREPIP)) || \
 	    { $(PROGRAMS) --if-root ensurepip && $(PYTHON) -m venv --clear $(VENV) >/dev/null 2>&1; } || \
 	    { echo "cannot make $(VENV) with pip in it. On Debian and Ubuntu: sudo apt install python3-venv"; exit 1; }
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[console]'
+	@$(INSTALL) --editable '.[console]'
 	@touch $@
 
-$(VENV)/dev: $(VENV)/console
+$(VENV)/dev: $(VENV)/console constraints.txt
 	@echo "setting up the developers' tools …"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[console,dev]'
+	@$(INSTALL) --constraint constraints.txt --editable '.[console,dev]'
 	@touch $@
+
+$(VENV)/docs: $(VENV)/console constraints.txt
+	@echo "setting up MkDocs …"
+	@$(INSTALL) --constraint constraints.txt --editable '.[docs]'
+	@touch $@
+
+docs: $(VENV)/docs
+	@$(BIN)/mkdocs $(or $(ARGS),build) --strict
+
+# Not after $(VENV)/dev, which outdated pins may keep from being installed.
+constraints: $(VENV)/console
+	@$(INSTALL) uv
+	@$(BIN)/uv pip compile --quiet pyproject.toml --extra dev --extra docs --universal --python-version 3.11 --no-annotate \
+	    $(UNPINNED:%=--no-emit-package %) --custom-compile-command "make constraints" --output-file constraints.txt $(ARGS)
 
 demo: $(VENV)/console
 	@$(BIN)/picluster demo $(ARGS)
