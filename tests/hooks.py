@@ -6,18 +6,23 @@ import gc
 import json
 import os
 import signal
+import sys
 from collections.abc import Generator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import own_network, surroundings
+from tests import surroundings
 
 ROWS = "scenario"
 HEADING = f"{'what happens':<66} {'held':<7} {'then':<27} {'outage':>9} {'lost':>7}  two at once"
 
 
 def pytest_configure() -> None:
+    if sys.platform != "linux":
+        return
+    from tests import own_network  # noqa: PLC0415  it loads only on Linux
+
     own_network.enter()
     # The programs under test would inherit signals that are ignored: a shell does that to Ctrl-C for what runs in its
     # background, and nohup to the hangup. A handler is not inherited, and this process still outlives its terminal.

@@ -1,0 +1,23 @@
+name: Release check
+description: Prepare this machine, and run a new release check on it
+
+inputs:
+  arguments:
+    description: More ARGS for make release-check
+    required: true
+
+runs:
+  using: composite
+  steps:
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+        micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+    - shell: bash
+      env:
+        ARGUMENTS: ${{ inputs.arguments }}
+      run: |
+        sudo install "$RUNNER_TEMP/bin/micromamba" /usr/local/bin
+        sudo sysctl --ignore kernel.apparmor_restrict_unprivileged_userns=0
+        sudo make programs
+        sudo make release-check ARGS="--anew $ARGUMENTS"
