@@ -107,7 +107,9 @@ TARGETS = {
         "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),
     "services/layers": Target(
-        "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py", "services/layers"
+        "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py "
+        "runtime/system/layers/renames.py provision/remote/edits/restored_layers.py",
+        "services/layers runtime/test_renamed_layers.py",
     ),
     "moves/plan": Target(
         "apps/mounts/plan.py apps/mounts/old_folders.py apps/mounts/regrouping.py apps/moves/proxy_decision.py "
