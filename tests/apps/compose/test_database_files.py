@@ -11,6 +11,7 @@ from picluster.inventory.files import read_inventory
 from picluster.inventory.survival import describe_survival
 from picluster.services.containers.install import format_container_unit
 from tests.apps.compose.test_apps import Desk
+from tests.podman import settings_of
 from tests.support.tables import cases
 
 KEPT, WARNED, PLAIN = "its folder is in the volume", "it has no check mark", "it gets no folder"
@@ -26,10 +27,11 @@ def judge(desk, mounts, image="notes:1", keys=None, **others):
     verdict = describe_survival(inventory, "news", parts)
     assert ("Mount its folder" in desk.warnings()) is not verdict.startswith("✓"), verdict
     [web] = (part for part in parts if part.name == "news-web")
-    unit = format_container_unit(web, web.container, "image")
-    assert (" renew " in unit) is any("/_databases/" in one.source for one in web.container.mounts)
-    assert " renew " not in unit or "/_databases/" in next(line for line in unit.splitlines() if " apply-log " in line)
-    return WARNED if not verdict.startswith("✓") else KEPT if " renew " in unit else PLAIN
+    settings = settings_of(format_container_unit(web, web.container, "image"))
+    is_renewed = any(kind == "renew" for kind, *_ in settings.preparations)
+    assert is_renewed is any("/_databases/" in one.source for one in web.container.mounts)
+    assert not is_renewed or any("/_databases/" in log for _, log in settings.database_logs)
+    return WARNED if not verdict.startswith("✓") else KEPT if is_renewed else PLAIN
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete", "truncate", "persist"])

@@ -11,6 +11,7 @@ from picluster.sites.haproxy import CONFIGURATION
 from tests.apps.commands.test_apps import ADD, WEB
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
+from tests.podman import settings_of
 from tests.support.tables import cases
 
 A, B, M = "traefik.http.routers.a", "traefik.http.routers.b", "traefik.http.middlewares"
@@ -100,7 +101,10 @@ def test_a_site_leads_to_a_port_that_only_the_front_door_reaches(desk, capsys, k
     assert (port.inside, web.sites, desk.warnings()) == (inside, ("http://a.home/",), "")
     assert f"192.168.1.60:{port.number}\n" in proxy
     assert ("source 192.168.1.200" in proxy) is is_private
-    assert (f" 192.168.1.200 {port.at}:{port.number}" in format_container_unit(web, web.container, "1")) is is_private
+    settings = settings_of(format_container_unit(web, web.container, "1"))
+    assert (
+        (settings.proxy_address, settings.private_ports) == ("192.168.1.200", [f"{port.at}:{port.number}"])
+    ) is is_private
 
 
 def test_the_first_site_brings_its_address(desk):
