@@ -108,3 +108,8 @@ def test_the_first_process_of_a_container_is_found_on_any_kernel():
             assert (list(list_children(parent.pid)), list(list_children(child))) == ([child], [])
         finally:
             os.kill(child, signal.SIGTERM)
+
+
+def test_a_command_without_its_settings_says_so(script):
+    done = run(script, "start", "web")
+    assert (done.returncode, "StandardInput=data" in done.stderr) == (255, True)

@@ -63,7 +63,11 @@ def _run_command(arguments: Sequence[str]) -> int:
 def _run_container_command(command: str, service: str) -> int:
     from picluster.services.containers.unit_settings import parse_settings
 
-    settings, unknown_keys = parse_settings(sys.stdin.read())
+    try:
+        settings, unknown_keys = parse_settings("" if sys.stdin.isatty() else sys.stdin.read())
+    except (TypeError, ValueError):
+        complain(f"the settings of {service} are missing. Its unit has to run this command, with StandardInput=data")
+        return FAILED
     os.dup2(os.open(os.devnull, os.O_RDONLY), sys.stdin.fileno())
     if command != "start":
         from picluster.runtime.system.stop import clean_up, stop_container
