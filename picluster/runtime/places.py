@@ -3,6 +3,8 @@
 PYTHON = "/opt/picluster/bin/python3"
 """picluster's full installation. Only rare steps need it, and no stop depends on it."""
 PERMITS = "/run/picluster-executor/leases"
+CRASH_REPORT = PERMITS + "/.{}.crashing"
+"""`picluster.services.daemon.start_permits` describes it."""
 NOTES = "/run/picluster-notes"
 CONTAINER_MARK = "/run/picluster-container.{}"
 """Exists while Podman may have the container, and is empty until its stop is requested."""

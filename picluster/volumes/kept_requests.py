@@ -93,7 +93,7 @@ class ListKeptData(_KeptRequest[KeptPieces]):
         pieces = []
         for piece in answer["pieces"]:
             digest = hashlib.sha256(f"{self.node} {piece['place']}".encode(errors="replace")).hexdigest()
-            pieces.append(from_plain(KeptPiece, {**piece, "id": digest[:8], "node": self.node}))
+            pieces.append(from_plain(KeptPiece, {"id": digest[:8], **piece, "node": self.node}))
         return KeptPieces(pieces, answer["unseen"])
 
 

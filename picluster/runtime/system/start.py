@@ -15,6 +15,7 @@ from picluster.runtime.places import CONMON_PID, CONTAINER_MARK
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
+from picluster.runtime.system.layers.fallback import Fallback
 from picluster.runtime.system.layers.from_podman import take_podman_layer
 from picluster.runtime.system.logs import prepare_log
 from picluster.runtime.system.mounts.first_files import NewContainer
@@ -32,6 +33,8 @@ from picluster.services.logs.places import log_path
 
 OWN_HOOKS = "/run/picluster-hooks"
 HOOK_TIMEOUT_S = 660
+NOT_CREATED = (125, 126, 127)
+"""The exit codes that are Podman's own (man 1 podman-run)."""
 TERMINATED = 128 + signal.SIGTERM
 
 
@@ -47,15 +50,22 @@ def start_container(name: str, settings: UnitSettings) -> int:
     has_more_to_do = bool(settings.ready or settings.health_file or settings.cpu_percent)
     if has_more_to_do:
         supervisor.hide_from_programs()  # or Podman would report the end of the start
-    if code := _run_podman(name, settings):
+    fallback = Fallback(name, settings.preparations)
+    if code := _run_podman(name, settings, fallback):
         return code
     if settings.is_oneshot:
         # With a process, the unit is stopped or killed with its address like any other, and runs again at the next start.
         supervisor.report_ready()
         replace_process(["sleep", "infinity"])
     conmon = read_text(CONMON_PID.format(name)).strip()
-    if any(name in word for word in read_command_line(conmon or 0)):
-        return _complete_start(name, int(conmon), settings, supervisor)
+
+    def is_running() -> bool:
+        return any(name in word for word in read_command_line(conmon or 0))
+
+    if is_running():
+        if not (code := _complete_start(name, int(conmon), settings, supervisor)):
+            fallback.watch_trial(is_running)
+        return code
     if has_more_to_do and not settings.ready:
         supervisor.report_ready()
     return (find_exit_code(name) or int(bool(settings.ready))) if has_more_to_do else 0  # it has ended at once
@@ -79,21 +89,25 @@ def _prepare_node(name: str, settings: UnitSettings) -> int:
     return int(any(plant_seed(name, *seed) for seed in settings.seeds))
 
 
-def _run_podman(name: str, settings: UnitSettings) -> int:
+def _run_podman(name: str, settings: UnitSettings, fallback: Fallback) -> int:
     podman, _, *words = settings.podman
     node.add_gateway_address(words)
     _remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     with _clean_pins_around(container.pins) as signals:
-        has_layer = prepare_files(container, settings.preparations, words)
+        has_layer = fallback.choose_layer(has_layers=prepare_files(container, settings.preparations, words))
         if "--network=host" in words:
             connect_or_log(name, os.getpid())
         if f"--log-opt=path={log_path(name)}" in words:
             with report_failure("the log cannot be prepared"):
                 prepare_log(name)
-        options = [f"--conmon-pidfile={CONMON_PID.format(name)}", *_choose_hook(words, has_layer=has_layer)]
-        code = 0 if signals else run_interactively([podman, "run", *options])
+        command = [podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}"]
+        code = 0 if signals else run_interactively([*command, *_choose_hook(words, has_layer=has_layer)])
+        if code in NOT_CREATED and has_layer and (has_other_layer := fallback.replace_unmountable_layer()) is not None:
+            remove_container(name, 0)
+            Path(CONTAINER_MARK.format(name)).write_bytes(b"")
+            code = 0 if signals else run_interactively([*command, *_choose_hook(words, has_layer=has_other_layer)])
     return TERMINATED if signals else code if code >= 0 else 128 - code
 
 

@@ -11,11 +11,14 @@ from picluster.core.portable.processes import capture
 from picluster.runtime.places import CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
-from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
+from picluster.runtime.system.layers.trials import end_trial, has_trial, locate_layers
+from picluster.runtime.system.mounts.folders import open_folder
+from picluster.runtime.system.notes import note_path, read_text, remove_file, say, write_text
 from picluster.runtime.system.programs import report_failure, run
 from picluster.services.containers.unit_settings import UnitSettings
 
 EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'
+KILLED = 137
 
 
 def remove_container(name: str, stop_s: int) -> None:
@@ -73,11 +76,22 @@ def clean_up(name: str, settings: UnitSettings) -> int:
             # systemd misses the code of a container that ends at once, and forgets units that have ended well.
             if settings.notes_end and not read_text(mark) and (code := find_exit_code(name)) is not None:
                 write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {code}\n")
+        if not read_text(mark):
+            _end_failed_trial(name, locate_layers(name, settings.preparations))
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
     code = apply_database_logs(settings.database_logs)
     return make_room(f"container-{name}.service") or code
+
+
+def _end_failed_trial(name: str, layers: str) -> None:
+    """The next start ends any other trial. A container that was killed may have worked."""
+    with report_failure("the trial of a fresh layer cannot be ended"):
+        if has_trial(layers) and find_exit_code(name) != KILLED:
+            with open_folder(layers, create=False) as folder:
+                end_trial(folder.path, has_failed=True)
+            say(f"{name} has exited on a fresh layer too, so it keeps its earlier one")
 
 
 def apply_database_logs(databases: Sequence[Sequence[str]]) -> int:

@@ -6,6 +6,8 @@
         old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
         other-NAME/       a layer of another architecture, or one from Docker for another image
         aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it. The link `reason` says why
+        current/replaces  a link to that layer, if the owner has not asked for the fresh one. `ps` names it while it exists
+        trial/            a fresh layer that is mounted in place of `current`, until it has worked or failed
 
 `SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
 """
@@ -21,6 +23,13 @@ FRESH_REQUESTS = "/run/picluster-fresh"
 """A file with a container's name makes its next start on this node set the layer aside. It has a word for the reason."""
 BY_OWNER = "owner"
 BY_REHEARSAL = "rehearsal"
+BY_REPLICA = "replica"
+BY_CRASHES = "crashes"
+BY_MOUNT = "mount"
+BY_SIZE = "size"
+REASON = "reason"
+REPLACES = "replaces"
+TRIAL = "trial"
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
 DISPOSABLE = "/var/lib/picluster/disposable"
@@ -31,6 +40,7 @@ SET_ASIDE = "/var/lib/containers/picluster-layers"
     NAME/NUMBER_DATE/    a layer that picluster 0.7.0 has set aside
     NAME/has-data        0.7.0 has found data in the layer of the present container
     NAME/current/        its layer while it has a unit of 0.7.0. The first start by a later unit moves it into the volume
+    NAME/aside-TIME/     that layer, if it has not fitted into the volume
     NAME/managed         Podman's own layer has none of its files any more
 """
 MARK = "has-data"

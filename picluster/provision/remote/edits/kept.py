@@ -212,6 +212,8 @@ def _delete_piece(node: Node, path: Path, piece: Piece) -> None:
     it."""
     if piece["kind"] in (*KINDS.values(), kept_layers.KIND) and any(node.state_path("updates").glob("*/open.json")):
         raise Failure("an update is in progress and may need this data. Run picluster up first")
+    if piece["kind"] == kept_layers.KIND:
+        kept_layers.forget_notice(node, path)
     if path.is_file():
         path.unlink()
         if path.suffix == ".btrfs":

@@ -6,6 +6,7 @@ which it has its layer and its mounts, each with the folder in the layer's volum
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shutil
 import stat
@@ -30,7 +31,7 @@ def find_layers(
 ) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the path and the description of each layer that has files. `open_volumes` are paths."""
     found = [(path, path, SET_ASIDE) for path in node.locate(SET_ASIDE).glob("[!.]*/[0-9]*") if not path.suffix]
-    for files in node.locate(SET_ASIDE).glob("[!.]*/[co]*/files"):
+    for files in node.locate(SET_ASIDE).glob("[!.]*/[aco]*/files"):
         unit = node.read_text(f"/etc/systemd/system/container-{files.parents[1].name}.service")
         is_of_0_7 = unit and " layer " not in unit and '["layer", ' not in unit  # such a unit still uses it
         if files.parent.name != "current" or not is_of_0_7:
@@ -38,15 +39,20 @@ def find_layers(
     for volume in open_volumes:
         top = node.locate(volume)
         for files in top.glob("_layers/*/*/files"):
-            is_in_use = files.parent.name == "new" or (files.parent.name == "current" and files.parents[1].name in layers)
+            is_in_use = files.parent.name in ("new", "trial") or (
+                files.parent.name == "current" and files.parents[1].name in layers
+            )
             if not is_in_use and files.resolve() == top.resolve() / files.relative_to(top):
                 found.append((files.parent, files, f"{volume}/_layers"))
     for path, files, parent in found:
         destinations = layers.get(path.parent.name, {})
-        if targets := {_find_target(name, destinations) for name, _ in list_files(files)}:
+        targets = {_find_target(name, destinations) for name, _ in list_files(files)}
+        if targets or path.name.startswith(ASIDE_PREFIX):  # an empty lock file may be all that it has
             is_whole = path.name.startswith(ASIDE_PREFIX) and _has_current_key(path)
             folders = sorted(filter(None, map(destinations.get, targets | {"/"} if is_whole else targets)))
             piece = {"volume": path.parent.name, "kind": KIND, "place": f"{parent}/{path.parent.name}/{path.name}"}
+            if path.name.startswith(ASIDE_PREFIX):  # as in the notice of `ps`, and the same after a failover
+                piece["id"] = hashlib.sha256(f"{path.parent.name}/{path.name}".encode(errors="replace")).hexdigest()[:8]
             yield path, {**piece, "folders": folders, "files": str(files), "is_whole": is_whole}
 
 
@@ -69,6 +75,7 @@ def stage_files(node: Node, piece: Mapping[str, Any], top: Path, incoming: Path,
     incoming.mkdir()
     if piece["is_whole"] and request["directory"] == "/" and folders == [destinations["/"]]:
         _copy(node, Path(piece["files"]), incoming / "0")
+        forget_notice(node, Path(piece["files"]).parent)
         return
     for number, folder in enumerate(folders):
         _copy(node, locate_in_volume(top, folder), incoming / str(number))
@@ -82,6 +89,16 @@ def stage_files(node: Node, piece: Mapping[str, Any], top: Path, incoming: Path,
         for number, outer in enumerate(folders):
             if _is_within(place, outer):
                 _place_entry(node, Path(piece["files"] + name), incoming / str(number), Path(place).relative_to(outer))
+
+
+def forget_notice(node: Node, layer: Path) -> None:
+    """End the reminder of a layer that a fresh one has replaced, since the owner restores or deletes it."""
+    link = layer.with_name("current") / "replaces"
+    is_named = link.is_symlink() and link.readlink().name == layer.name
+    if is_named:
+        link.unlink()
+    if is_named or (layer.name.startswith(ASIDE_PREFIX) and layer.parents[1] == node.locate(SET_ASIDE)):
+        node.locate(f"/run/picluster-notes/{layer.parent.name}/note").unlink(missing_ok=True)
 
 
 def _list_entries(files: Path) -> Iterator[str]:

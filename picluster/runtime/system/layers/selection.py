@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import os
-import time
-from collections.abc import Sequence
-from itertools import count
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from picluster.runtime.rules.layer_choice import (
@@ -17,15 +17,21 @@ from picluster.runtime.rules.layer_choice import (
     is_layer_for,
     plan_layer_change,
 )
+from picluster.runtime.rules.layer_trials import choose_free_name
+from picluster.runtime.system.layers.notices import note_suspicion
+from picluster.runtime.system.layers.trials import begin_layer, end_trial, format_time
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.folders import open_folder, read_link, remove_tree, replace_link
 from picluster.runtime.system.mounts.kernel import forbid_links
-from picluster.runtime.system.notes import read_text, remove_file, say
+from picluster.runtime.system.notes import read_text, say
 from picluster.runtime.system.programs import run
-from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, BY_OWNER, FRESH_REQUESTS, SET_ASIDE
+from picluster.services.layers.places import ASIDE_PREFIX, BY_OWNER, BY_SIZE, FRESH_REQUESTS, REASON, REPLACES, SET_ASIDE
 
 MANAGED = "managed"
 PIN = "layers"
+CANNOT_STORE = (errno.ENOSPC, errno.EDQUOT, errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
+"""The errors of a file system that is full, or has no links or modes, such as exFAT and SMB."""
+FITTING_SHARE = 0.9
 
 
 def read_architecture() -> str:
@@ -42,66 +48,89 @@ def open_layers(container: NewContainer, folder: str) -> None:
         with open_folder(folder):
             container.pins.pin(folder, PIN)
         forbid_links(layers := container.pins / PIN)
+        end_trial(layers, has_failed=False)
         if not os.path.isdir(f"{layers}/{CURRENT}"):
             _adopt_local_layer(container.name, layers)
-    else:
-        remove_file(f"{FRESH_REQUESTS}/{container.name}")
 
 
 def _adopt_local_layer(name: str, layers: str) -> None:
-    """Move the layer that the container has had on this node alone into the volume."""
+    """Move the layer that the container has had on this node alone into the volume. If it does not fit, it stays."""
     earlier = f"{SET_ASIDE}/{name}/{CURRENT}"
     if not os.path.isdir(earlier):
         return
-    draft = begin_layer(layers, f"{os.readlink(f'{earlier}/key').rpartition(' ')[0]} {ANY_SETTINGS}")
-    run("cp", "--archive", "--no-target-directory", f"{earlier}/files", f"{draft}/files")
-    os.rename(draft, f"{layers}/{CURRENT}")
-    with open_folder(layers) as folder:
-        folder.sync()
+    key = f"{os.readlink(f'{earlier}/key').rpartition(' ')[0]} {ANY_SETTINGS}"
+    try:
+        _copy_layer(earlier, layers, key)
+    except OSError as error:
+        remove_tree(f"{layers}/new")
+        if error.errno not in CANNOT_STORE:
+            raise
+        _leave_on_card(name, layers, key)
+        return
     remove_tree(earlier)
     say(f"the files that {name} had outside its mounts are in its volume from now on")
 
 
-def begin_layer(layers: str, key: str) -> str:
-    """Return the path of an empty layer that is not in use yet. Only root may look into layers, which have secrets and
-    setuid programs."""
-    os.chmod(layers, 0o700)
-    remove_tree(draft := f"{layers}/new")
-    os.makedirs(f"{draft}/files")
-    os.symlink(key, f"{draft}/key")
-    return draft
+def _copy_layer(earlier: str, layers: str, key: str) -> None:
+    """A layer that would leave the mounts no room does not fit."""
+    space = os.statvfs(layers)
+    needed_bytes = int(run("du", "--summarize", "--block-size=1", earlier).split()[0])
+    if needed_bytes > FITTING_SHARE * space.f_bavail * space.f_frsize:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    draft = begin_layer(layers, key)
+    try:
+        run("cp", "--archive", "--no-target-directory", f"{earlier}/files", f"{draft}/files")
+    except OSError as error:
+        raise OSError(errno.ENOSPC if os.strerror(errno.ENOSPC) in str(error) else errno.EIO, str(error)) from error
+    os.rename(draft, f"{layers}/{CURRENT}")
+    with open_folder(layers) as folder:
+        folder.sync()
+
+
+def _leave_on_card(name: str, layers: str, key: str) -> None:
+    """Set the local layer aside where it is. Raises OSError if it has a database, and the owner has not asked for that."""
+    card = f"{SET_ASIDE}/{name}"
+    is_requested = read_text(f"{FRESH_REQUESTS}/{name}").strip() == BY_OWNER
+    if not is_requested and (obstacle := describe_database(f"{card}/{CURRENT}")):
+        note_suspicion(name, f"do not fit into its volume, and {obstacle}")
+        raise OSError(f"the files of {name} do not fit into its volume. Raise its size, or start it on a fresh layer")
+    aside = f"{card}/{choose_free_name(ASIDE_PREFIX + format_time(), os.listdir(card))}"
+    replace_link(f"{card}/{CURRENT}/{REASON}", BY_SIZE)
+    os.rename(f"{card}/{CURRENT}", aside)
+    say(f"the files that {name} had outside its mounts do not fit into its volume. See picluster services kept")
+    with _unless_it_cannot_be_stored():
+        draft = begin_layer(layers, key)
+        if not is_requested:
+            os.symlink(aside, f"{draft}/{REPLACES}")
+        os.rename(draft, f"{layers}/{CURRENT}")
+
+
+@contextmanager
+def _unless_it_cannot_be_stored() -> Iterator[None]:
+    """The container then has no `current` layer, and runs on Podman's."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in CANNOT_STORE:
+            raise
+
+
+def describe_database(layer: str) -> str:
+    """Return why only the owner may set the layer aside, or an empty string."""
+    from picluster.volumes.system.layer_databases import find_database  # noqa: PLC0415  an ordinary start does not need it
+
+    try:
+        database = find_database(f"{layer}/files")
+    except OSError as error:
+        return f"cannot be searched for a database ({error.strerror})"
+    return database and f"include the database {database}"
 
 
 def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequence[str]) -> None:
-    """Make `current` the layer of this image and these settings, or an empty one if that is requested."""
+    """Make `current` the layer of this image and these settings."""
     files = (Path(word.partition("=")[2]) for word in podman_words if word.startswith("--env-file="))
     settings = digest_settings(unit_settings, os.environb, map(Path.read_bytes, files))
     layers = container.pins / PIN
-    _follow_key(container, layers, settings)
-    if os.path.exists(request := f"{FRESH_REQUESTS}/{container.name}"):
-        if name := _start_fresh(layers, read_text(request).strip() or BY_OWNER):
-            say(f"{container.name} starts on a fresh layer. Its earlier one is kept as {name}: picluster services kept")
-        remove_file(request)
-
-
-def _start_fresh(layers: str, reason: str) -> str:
-    """Return the new name of the current layer, or nothing if that is empty."""
-    current = f"{layers}/{CURRENT}"
-    if not os.listdir(f"{current}/files"):
-        return ""
-    first = ASIDE_PREFIX + time.strftime(ASIDE_TIME, time.gmtime())
-    names = (first if number == 1 else f"{first}-{number}" for number in count(1))
-    name = next(name for name in names if not os.path.lexists(f"{layers}/{name}"))
-    draft = begin_layer(layers, read_link(f"{current}/key"))
-    replace_link(f"{current}/reason", reason)
-    os.rename(current, f"{layers}/{name}")
-    os.rename(draft, current)
-    with open_folder(layers) as folder:
-        folder.sync()
-    return name
-
-
-def _follow_key(container: NewContainer, layers: str, settings: str) -> None:
     current = f"{layers}/{CURRENT}"
     current_key = read_link(f"{current}/key")
     if is_layer_for(current_key, container.image, settings):
@@ -118,4 +147,5 @@ def _follow_key(container: NewContainer, layers: str, settings: str) -> None:
         os.rename(f"{layers}/{change.restored}", current)
         replace_link(f"{current}/key", str(key))
     else:
-        os.rename(begin_layer(layers, str(key)), current)
+        with _unless_it_cannot_be_stored():
+            os.rename(begin_layer(layers, str(key)), current)
