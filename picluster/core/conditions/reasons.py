@@ -50,6 +50,7 @@ class Code(enum.Enum):
     MAINTAINED = "maintained"
     ENDED = "ended"
     KEEPS_CRASHING = "keeps-crashing"
+    LAYER_SUSPECTED = "layer-suspected"
     RUNS_AGAIN = "runs-again"
     NEEDED_SIGKILL = "needed-sigkill"
     PAUSED = "paused"
@@ -80,6 +81,8 @@ class Code(enum.Enum):
     DATA_OUTSIDE = "data-outside"
     LAYER_SET_ASIDE = "layer-set-aside"
     LAYER_UNKNOWN = "layer-unknown"
+    FRESH_LAYER = "fresh-layer"
+    LAYER_NOT_KEPT = "layer-not-kept"
     CERTIFICATE_AWAITED = "certificate-awaited"
     CERTIFICATE_UNSAVED = "certificate-unsaved"
     CERTIFICATE_MISSING = "certificate-missing"
@@ -133,6 +136,7 @@ SENTENCES = {
     Code.STOPPED_BY_HAND: "stopped by hand",
     Code.MAINTAINED: "stopped, and in maintenance",
     Code.KEEPS_CRASHING: "keeps crashing",
+    Code.LAYER_SUSPECTED: "a fresh layer may help, but its files outside its mounts {}",
     Code.RUNS_AGAIN: "it has just restarted",
     Code.NEEDED_SIGKILL: "its last stop needed SIGKILL",
     Code.PAUSED: "paused until its lease is renewed",
@@ -160,6 +164,8 @@ SENTENCES = {
     Code.DATA_OUTSIDE: "a takeover would lose {} outside its volumes, in {}",
     Code.LAYER_SET_ASIDE: "it has restarted without {} from outside its volumes, in {}",
     Code.LAYER_UNKNOWN: "its files outside its volumes cannot be checked",
+    Code.FRESH_LAYER: "its earlier files outside its mounts are set aside, since {}",
+    Code.LAYER_NOT_KEPT: "its files outside its mounts are reset at each start, since its volume {}",
     Code.CERTIFICATE_AWAITED: "waiting for a certificate for {}",
     Code.CERTIFICATE_UNSAVED: "no certificate for {} can be installed: {}",
     Code.CERTIFICATE_MISSING: "no certificate for {}: {}",

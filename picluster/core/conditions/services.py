@@ -58,6 +58,15 @@ CURES = {
     Code.CARD_DAMAGED: ("", ""),
     Code.UNREACHABLE: ("For details", "picluster doctor"),
     Code.GUARDS_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
+    Code.LAYER_SUSPECTED: (
+        "See its log with picluster logs {container}. To set those files aside and start without them",
+        "picluster up --force-recreate {container}",
+    ),
+    Code.FRESH_LAYER: (
+        "If it needs none of them, use --delete instead. To restore them",
+        "picluster services kept --restore {id}",
+    ),
+    Code.LAYER_NOT_KEPT: ('To accept that, set disposable = ["/"] in [apps.{whole}]', ""),
     # Only nodes with picluster 0.7.0 report these three.
     Code.DATA_OUTSIDE: ("To keep those files, upgrade", UP_COMMAND),
     Code.LAYER_SET_ASIDE: ("To restore or delete it", "picluster services kept {whole}"),
@@ -185,7 +194,7 @@ def _check_sites(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
     if own_report and own_report.find_reason(Code.OUTDATED):
         cure = ("That proxy has missed an update. Run", UP_COMMAND)
     else:
-        cure = _choose_cure(failure.reasons if failure else (), service)
+        cure = choose_cure(failure.reasons if failure else (), service)
     is_explained = snapshot.availability_of(service) is Availability.DOWN
     yield make_condition(ConditionKind.SITE_DOWN, service.app_name, text, *cure, nodes=(holder,), explained=is_explained)
 
@@ -236,16 +245,20 @@ def _build_condition(
     reasons = tuple(dict.fromkeys(reason for report in reports for reason in report.reasons))
     since_s = min((report.for_s for report in reports), default=None)
     nodes = tuple(report.node for report in reports)
-    advice, command = cure or _choose_cure(reasons, service)
+    advice, command = cure or choose_cure(reasons, service)
     return make_condition(
         kind, service.app_name, text, advice, command, reasons=reasons, is_severe=is_severe, since_s=since_s, nodes=nodes
     )
 
 
-def _choose_cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
+def choose_cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
     """Return advice and command for the first reason that has a cure, or else those for reading the service's log."""
-    advice, command = next((CURES[reason.code] for reason in reasons if reason.code in CURES), SEE_LOG_CURE)
-    return advice.format(whole=service.app_name), command.format(part=service.name, whole=service.app_name)
+    reason = next((reason for reason in reasons if reason.code in CURES), None)
+    advice, command = CURES[reason.code] if reason else SEE_LOG_CURE
+    app = service.app_name
+    container = f"{app}/{service.name.removeprefix(f'{app}-')}"
+    names = {"whole": app, "part": service.name, "container": container, "id": reason.value(1) if reason else ""}
+    return advice.format_map(names), command.format_map(names)
 
 
 def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
@@ -270,7 +283,7 @@ def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> I
             yield build(ConditionKind.VOLUME_SPACE, volume, f"{subject}: {cause}", advice, command, reasons=(cause,))
     if other_reasons := tuple(cause for cause in reasons if cause.code not in SEPARATELY_REPORTED_CODES):
         cure = (
-            ("", "") if all(cause.code is Code.HANDOVER for cause in other_reasons) else _choose_cure(other_reasons, service)
+            ("", "") if all(cause.code is Code.HANDOVER for cause in other_reasons) else choose_cure(other_reasons, service)
         )
         yield build(
             ConditionKind.SERVICE_WARNING,

@@ -35,6 +35,11 @@ def end_note_name(service: str) -> str:
     return f"{service}.end"
 
 
+def layer_note_name(service: str) -> str:
+    """Return the name of the note that says why a container that does not run gets no fresh layer."""
+    return f"{service}.layer"
+
+
 def seed_note_name(service: str) -> str:
     """Return the name of the note in which the service's start lists the owner's edits of seed files that are not used."""
     return f"{service}.seeds"

@@ -25,6 +25,7 @@ class Topic(enum.Enum):
     DAMAGE = "damage"
     STORAGE = "storage"
     DATA = "data"
+    LAYER = "layer"
     MEMORY = "memory"
     RESTART = "restart"
     CARD = "card"

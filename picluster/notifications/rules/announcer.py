@@ -63,6 +63,14 @@ class Announcer:
             elif not self._is_covered_by_outage(entry.key):
                 self._announce_problem(timed, entry)
 
+    def announce_once(self, alert: Alert, occasion: str) -> None:
+        """Add a message about something that has happened, and has no end, unless this occasion was the last one told."""
+        if self.ledger.entry(alert.key).group != occasion:
+            text = join_sentences(alert.text, alert.advice)
+            wall_s = self._moment.wall_s
+            self._queue_message(alert.key, Message(alert.key, alert.title, text, alert.severity, wall_s, (alert.key,)))
+            self.ledger = self.ledger.with_entries([Entry(alert.key, group=occasion, since_s=wall_s)])
+
     def forget(self, keys: Sequence[str]) -> None:
         """Close these problems with one message, since the inventory no longer has what they are about."""
         if keys:

@@ -252,7 +252,7 @@ class Notifier:
         if self.leading and self.peers.is_settled(now_s):
             protection = describe_protection(snapshot) if snapshot else ""
             running = [node.name for node in snapshot.nodes if node.state not in ABSENT_STATES] if snapshot else []
-            self._write_due_messages(Moment(now_s, wall_s, self._receivers, has_majority, protection), running)
+            self._write_due_messages(Moment(now_s, wall_s, self._receivers, has_majority, protection), running, snapshot)
 
     def queue_test_message(self, message_id: str, wall_s: float) -> None:
         """Queue a test message with this ID for all receivers, and end their pauses between retries. `wall_s` dates the
@@ -340,7 +340,7 @@ class Notifier:
             *upkeep_alerts.judge_certificate_expiries(self._settings.certificates, wall_s),
         ]
 
-    def _write_due_messages(self, moment: Moment, running_nodes: Collection[str]) -> None:
+    def _write_due_messages(self, moment: Moment, running_nodes: Collection[str], snapshot: ClusterSnapshot) -> None:
         """Write the due messages to the ledger: one about an unannounced power cut, or else those about the alerts.
 
         Only a node's notifier knows whether it has lost power, and that starts after its agent. So those of the
@@ -369,6 +369,8 @@ class Notifier:
                 [entry.key for entry in self.ledger.entries if entry.is_open and self._is_subject_removed(entry.key)]
             )
             announcer.announce()
+            for alert, layer_id in upkeep_alerts.list_fresh_layers(snapshot):
+                announcer.announce_once(alert, layer_id)
         if not moment.has_majority:
             new_ids = {message.id for message in announcer.ledger.messages} - {
                 message.id for message in self.ledger.messages

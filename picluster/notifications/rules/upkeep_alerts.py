@@ -11,6 +11,7 @@ from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import pick_worst
 from picluster.core.conditions.reasons import Code, describe_reasons
+from picluster.core.conditions.services import choose_cure
 from picluster.core.frozen import replace
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.events import Severity
@@ -155,6 +156,16 @@ def judge_rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
             yield Alert(key, f"The takeover of {name} was rehearsed, and works", FULL_S)
         elif parts[0].is_rehearsed is False:
             yield Alert(key, f"The takeover of {name} is no longer rehearsed", FULL_S)
+
+
+def list_fresh_layers(snapshot: ClusterSnapshot) -> Iterator[tuple[Alert, str]]:
+    """Yield an alert for each container that has got a fresh layer without its owner's asking, and the old layer's ID."""
+    for service in snapshot.services:
+        for reason in (reason for reason in service.running_reasons if reason.code is Code.FRESH_LAYER):
+            title = f"{service.name} has started on a fresh layer"
+            text = f"{_capitalise(str(reason))}. Its mounts are unchanged"
+            advice = ": ".join(choose_cure([reason], service))
+            yield Alert(Topic.LAYER.key(service.name), title, 0.0, Severity.WARNING, text, advice), reason.value(1)
 
 
 def judge_timed_runs(runs: Iterable[TimedRun], timers: Collection[str]) -> Iterator[Alert]:

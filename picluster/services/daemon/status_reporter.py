@@ -12,6 +12,7 @@ from picluster.core.model.executor_messages import (
     Status,
     Task,
 )
+from picluster.core.model.service_notes import layer_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import wear_note_name
 from picluster.services.daemon.service_monitor import STATUS_NS, ServiceMonitor
@@ -176,6 +177,7 @@ class StatusReporter:
         return [
             needed_sigkill or self._monitor.failure_reasons.get(name),
             runs_again,
+            *parse_reasons(self._world.own_note(layer_note_name(name)) if self._tasks[name].restart else ""),
             *self._full_volume_warnings.get(name, ()),
         ]
 

@@ -12,9 +12,10 @@
 `SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
 """
 
-LAYER_FOLDERS = "_layers"
-LAYER_VOLUMES = "/var/lib/picluster-layers"
-"""The parent of the volumes of apps that mount no folder."""
+from picluster.volumes.layers import places
+
+LAYER_FOLDERS = places.LAYER_FOLDERS
+LAYER_VOLUMES = places.LAYER_VOLUMES
 REPLACED_PREFIX = "old-"
 ASIDE_PREFIX = "aside-"
 ASIDE_TIME = "%Y-%m-%d-%H%M%S"
@@ -23,11 +24,12 @@ FRESH_REQUESTS = "/run/picluster-fresh"
 """A file with a container's name makes its next start on this node set the layer aside. It has a word for the reason."""
 BY_OWNER = "owner"
 BY_REHEARSAL = "rehearsal"
-BY_REPLICA = "replica"
+BY_REPLICA = places.BY_REPLICA
 BY_CRASHES = "crashes"
 BY_MOUNT = "mount"
 BY_SIZE = "size"
-REASON = "reason"
+REASON = places.REASON
+OUTDATED = places.OUTDATED
 REPLACES = "replaces"
 TRIAL = "trial"
 STORED_TARGET = "/.picluster-layer"

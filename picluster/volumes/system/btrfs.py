@@ -30,13 +30,15 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.model.containers import Volume
+from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.volume_space import Space
 from picluster.core.system.files import sync_directory_entries
 from picluster.core.system.programs import run, space_of, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
+from picluster.volumes.layers.places import LAYER_VOLUMES
+from picluster.volumes.layers.system.replicas import has_outdated_layer, is_dispensable, mark_outdated
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.send_streams import count_changed_bytes
 from picluster.volumes.rules.snapshots import next_snapshot_name, sort_snapshot_names, turn_of
@@ -360,6 +362,24 @@ class VolumeFiles:
             run("btrfs", "subvolume", "delete", str(top / "live"))
             (top / "turn").unlink(missing_ok=True)
 
+    def has_dispensable_layers(self, volume: Volume) -> bool:
+        """Return whether the newest data here has nothing but containers' layers, and those have no database."""
+        self.apply_spool(volume)
+        try:
+            return is_dispensable(find_newest_data(self._get_mount_point(volume), applies=False).folder)
+        except OSError as error:
+            raise VolumeError(f"its copy of {volume.name} cannot be searched for a database: {error}") from error
+
+    def mark_layers_outdated(self, volume: Volume) -> None:
+        """Make the containers of an open volume start on fresh layers."""
+        self._write_with_spare_space(volume, lambda: mark_outdated(self._get_mount_point(volume) / "live"))
+
+    def _has_passed_over_layers(self, volume: Volume) -> bool:
+        """Return whether what was set aside may be newer than the layers in use, without the owner's consent."""
+        top = self._get_mount_point(volume)
+        data = (top / "live", *(top / name for name in list_applied(top)[-1:]))
+        return is_within(volume.path, LAYER_VOLUMES) and any(map(has_outdated_layer, data))
+
     def tidy(self, volume: Volume) -> None:
         """Delete incomplete snapshots, and what was set aside a week ago, unless that is all the data here. What cannot be
         deleted stays until the next call, and harms no service."""
@@ -372,7 +392,8 @@ class VolumeFiles:
                             delete_snapshot(top, name)
         with suppress(OSError, VolumeError):
             if list_names(top / "kept"):
-                self._kept.delete_old(top / "kept", may_expire=self._is_history_dispensable(volume, Rank.CURRENT_COPY))
+                is_superseded = self._is_history_dispensable(volume, Rank.CURRENT_COPY)
+                self._kept.delete_old(top / "kept", may_expire=is_superseded and not self._has_passed_over_layers(volume))
                 if not self.space(volume).is_ample:
                     self.delete_history(volume, Rank.RUNNING_APP)
 

@@ -19,7 +19,7 @@ from picluster.runtime.system.mounts.kernel import mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import complain, read_text, remove_file, say
 from picluster.runtime.system.programs import report_failure, run
-from picluster.services.layers.places import BY_CRASHES, BY_MOUNT, BY_OWNER, FRESH_REQUESTS, TRIAL
+from picluster.services.layers.places import BY_CRASHES, BY_MOUNT, BY_OWNER, BY_REPLICA, FRESH_REQUESTS, OUTDATED, TRIAL
 
 SHORTEST_TRIAL_S = 30
 """A container has to run this long on a fresh layer, before its old one counts as broken."""
@@ -48,6 +48,8 @@ class Fallback:
         if trial_s != "0":
             note_suspicion(self._name, "")
         is_kept = has_layers and os.path.isdir(f"{self._layers}/{CURRENT}")
+        if is_kept and os.path.lexists(f"{self._layers}/{CURRENT}/{OUTDATED}"):
+            self._replace_layer(BY_REPLICA)  # the replicator has looked for a database
         if os.path.exists(request):
             if is_kept:
                 self._follow_request(read_text(request).strip() or BY_OWNER)
@@ -63,6 +65,9 @@ class Fallback:
         if reason != BY_OWNER and (obstacle := describe_database(f"{self._layers}/{CURRENT}")):
             note_suspicion(self._name, obstacle)
             return
+        self._replace_layer(reason)
+
+    def _replace_layer(self, reason: str) -> None:
         begin_trial(self._layers)
         pass_trial(self._layers, reason)
         note_suspicion(self._name, "")

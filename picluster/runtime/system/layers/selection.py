@@ -117,7 +117,7 @@ def _unless_it_cannot_be_stored() -> Iterator[None]:
 
 def describe_database(layer: str) -> str:
     """Return why only the owner may set the layer aside, or an empty string."""
-    from picluster.volumes.system.layer_databases import find_database  # noqa: PLC0415  an ordinary start does not need it
+    from picluster.volumes.layers.system.databases import find_database  # noqa: PLC0415  few starts need it
 
     try:
         database = find_database(f"{layer}/files")

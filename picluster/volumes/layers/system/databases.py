@@ -48,5 +48,5 @@ def _is_database(entry: os.DirEntry[str], folder: int) -> bool:
         return True
     if size % SMALLEST_PAGE_BYTES:
         return False
-    with open(os.open(entry.name, os.O_RDONLY | os.O_NOFOLLOW, dir_fd=folder), "rb") as file:
+    with os.fdopen(os.open(entry.name, os.O_RDONLY | os.O_NOFOLLOW, dir_fd=folder), "rb") as file:
         return file.read(len(SQLITE_HEADER)) == SQLITE_HEADER

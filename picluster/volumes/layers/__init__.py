@@ -1,0 +1,1 @@
+"""What the replicator knows about the layers of containers. `picluster.services.layers.places` describes them."""

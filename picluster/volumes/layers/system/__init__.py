@@ -1,0 +1,1 @@
+"""Looks at the layers in a volume."""
