@@ -63,7 +63,7 @@ CURES = {
         "picluster up --force-recreate {container}",
     ),
     Code.FRESH_LAYER: (
-        "If it needs none of them, use --delete instead. To restore them",
+        "To restore them, or with --delete to discard them",
         "picluster services kept --restore {id}",
     ),
     Code.LAYER_NOT_KEPT: ('To accept that, set disposable = ["/"] in [apps.{whole}]', ""),

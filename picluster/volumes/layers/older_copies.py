@@ -28,12 +28,13 @@ class OlderLayerCopies:
         """Tell whether this node's copy may be used in spite of the refusal. Raises VolumeError."""
         reason = extract_error_reason(refusal)
         has_older_copy = reason.code is Code.DATA_ELSEWHERE and bool(reason.values[2:])
-        first_ns, last_ns = self._silences.pop(volume.name, (0, -2 * GAP_NS))
         if not is_within(volume.path, LAYER_VOLUMES) or not has_older_copy:
             return False
         if not all(self._is_silent(peer, volume) for peer in reason.value().split(" and ")):
+            self._silences.pop(volume.name, None)
             return False
         now_ns = self._node.now_ns()
+        first_ns, last_ns = self._silences.get(volume.name, (now_ns, now_ns))
         first_ns = first_ns if now_ns < last_ns + GAP_NS else now_ns
         self._silences[volume.name] = first_ns, now_ns
         return now_ns >= first_ns + SILENT_NS and self._is_dispensable(volume)

@@ -2,10 +2,13 @@
 
 import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from picluster.errors import DataElsewhereError
+from picluster.core.conditions.reasons import Code, make_reason
+from picluster.errors import DataElsewhereError, VolumeError
+from picluster.volumes.layers.older_copies import OlderLayerCopies
 from picluster.volumes.layers.places import LAYER_VOLUMES
 from picluster.volumes.layers.system.replicas import is_dispensable
 from tests.volumes.daemon.house import DIARY, House, until
@@ -49,6 +52,25 @@ def test_after_a_minute_it_goes_on_and_the_newer_files_are_set_aside():
     house.boot("pi1")
     house.until_current("pi1", "pi2")
     assert house.disks["pi1"].kept == [["a", "b"]]
+
+
+def test_a_start_during_a_poll_does_not_prolong_the_wait():
+    times_s, answers = iter([0, 25, 50, 61, 62]), []
+    refusal = DataElsewhereError(make_reason(Code.DATA_ELSEWHERE, "pi1", "diary", ""))
+    volume = replace(DIARY, path=f"{LAYER_VOLUMES}/diary")
+
+    def call(*_arguments):
+        """A call to a Pi that is down takes seconds, in which another thread may ask."""
+        if len(answers) == 3:
+            answers.append(None)
+            answers[3] = copies.may_use(volume, refusal)
+        raise VolumeError("pi1 does not answer")
+
+    files = SimpleNamespace(position=lambda _volume: "1-1", has_dispensable_layers=lambda _volume: True)
+    copies = OlderLayerCopies(SimpleNamespace(call=call, files=files, now_ns=lambda: next(times_s) * 10**9))
+    for _ in range(4):
+        answers.append(copies.may_use(volume, refusal))
+    assert answers == [False, False, False, True, True]
 
 
 @pytest.mark.parametrize("settings", [{"has_database": True}, {"path": "/srv/diary"}])
