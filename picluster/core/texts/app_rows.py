@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.snapshot import BackupState, DataView, ServiceView
 from picluster.core.texts.services import describe_place, is_well
 
+LAYER_CODES = (Code.FRESH_LAYER, Code.LAYER_NOT_KEPT)
+"""These concern one container, and ask for a decision although it runs well."""
 WORST_FIRST = (
     BackupState.FAILED,
     BackupState.OLD,
@@ -41,6 +44,7 @@ def list_app_rows(services: Sequence[ServiceView]) -> Iterator[tuple[str, Servic
     for name, parts in parts_by_app.items():
         is_alike = len({(part.runs_on, part.stopped) for part in parts}) == 1 and (parts[0].runs_on or parts[0].stopped)
         is_alike = is_alike or (not parts[0].runs_on and len({describe_place(part) for part in parts}) == 1)
+        is_alike = is_alike and not any(reason.code in LAYER_CODES for part in parts for reason in part.running_reasons)
         if len(parts) == 1:
             yield name, parts[0]
         elif is_alike and not any(report.state.is_trouble for part in parts for report in part.nodes):

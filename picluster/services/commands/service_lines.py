@@ -11,14 +11,14 @@ from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import find_failure_by_name, list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.rehearsals import find_node_rehearsal
-from picluster.core.conditions.services import judge_service_severity
+from picluster.core.conditions.services import choose_cure, judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.events import Severity
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.texts.app_rows import list_app_rows, merge_app_parts
+from picluster.core.texts.app_rows import LAYER_CODES, list_app_rows, merge_app_parts
 from picluster.core.texts.app_table import build_app_row, format_app_table, has_one_copy, list_calm_apps, list_exposed_apps
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.core.texts.service_data import describe_copy_age
@@ -121,7 +121,8 @@ def describe_service_states(
     for index, (name, service) in enumerate(entries):
         yield f"{SIGNS[judge_service_severity(service, snapshot)]} {name:<{width}}  {describe_place(service)}"
         indent = " " * (width + 4)
-        yield from (f"{indent}{line}" for line in _describe_next_steps(snapshot, name, service))
+        steps = dict.fromkeys((*_describe_layer_steps(service), *_describe_next_steps(snapshot, name, service)))
+        yield from (f"{indent}{line}" for line in steps)
         if service.app and any(later.app == service.app for _, later in entries[index + 1 :]):
             continue  # the rest is said once for an app
         if not has_no_majority and (reason := describe_reason(snapshot, service)):
@@ -138,6 +139,12 @@ def describe_service_states(
         yield from (f"! {join_with_and(names)}", *(f"    {line}" for line in failover))
     if not only and (hint := describe_balance_hint(snapshot)):
         yield hint
+
+
+def _describe_layer_steps(service: ServiceView) -> Iterator[str]:
+    for reason in (reason for reason in service.running_reasons if reason.code in LAYER_CODES):
+        cure = ": ".join(filter(None, choose_cure([reason], service)))
+        yield f"{cure[0].lower()}{cure[1:]}"
 
 
 def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Iterator[str]:

@@ -63,7 +63,6 @@ def test_a_broken_layer_keeps_no_app_down(stage):
     def await_reason(app, code):
         stage.until(lambda: f'"{code}"' in json.dumps(view(app)), f"{app} reports {code}", 240.0)
         owner.asks(f"ps {app}")
-        owner.asks("status")
 
     def list_aside():
         return {
