@@ -41,11 +41,11 @@ from picluster.runtime.system.preparations import prepare_files
 from picluster.runtime.system.programs import run, succeeds
 from picluster.runtime.system.start import (
     TERMINATED,
-    _choose_hook,
-    _clean_pins_around,
-    _insert_secrets,
-    _prepare_node,
-    _remove_earlier_run,
+    choose_hook,
+    clean_pins_around,
+    insert_secrets,
+    prepare_node,
+    remove_earlier_run,
 )
 from picluster.runtime.system.stop import clean_up, remove_container
 from picluster.runtime.system.volumes import open_volume, release_volumes
@@ -190,17 +190,17 @@ def _run_container(plan: OneOffPlan) -> int:
     """Unlike a start, this never tries a fresh layer: a file that is copied into that one could be discarded with it."""
     name = plan.container
     settings = plan.build_settings()
-    podman, _, *words = _insert_secrets(settings.podman)
-    if _prepare_node(name, settings):
+    podman, _, *words = insert_secrets(settings.podman)
+    if prepare_node(name, settings):
         return NOT_STARTED
     add_gateway_address(words)
-    _remove_earlier_run(name)
+    remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     code = TERMINATED
-    with _clean_pins_around(container.pins) as signals:
+    with clean_pins_around(container.pins) as signals:
         has_layer = prepare_files(container, settings.preparations, words)
-        words = _choose_hook(words, has_layer=has_layer and os.path.isdir(f"{container.pins / PIN}/{CURRENT}"))
+        words = choose_hook(words, has_layer=has_layer and os.path.isdir(f"{container.pins / PIN}/{CURRENT}"))
         if "--network=host" in words and not plan.is_container_running:
             connect_or_log(name, os.getpid())
         if not signals:

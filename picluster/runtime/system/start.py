@@ -40,10 +40,10 @@ TERMINATED = 128 + signal.SIGTERM
 
 def start_container(name: str, settings: UnitSettings) -> int:
     """Return an exit code when the container is ready. That of a oneshot has ended by then, and this does not return."""
-    podman, ready, health = map(_insert_secrets, (settings.podman, settings.ready, settings.health))
+    podman, ready, health = map(insert_secrets, (settings.podman, settings.ready, settings.health))
     settings = settings._replace(podman=podman, ready=ready, health=health)
     supervisor = Supervisor()
-    if code := _prepare_node(name, settings):
+    if code := prepare_node(name, settings):
         return code
     if settings.shares or settings.awaited_ports or settings.seeds:
         supervisor.extend_time_limit(settings.start_s)
@@ -71,11 +71,11 @@ def start_container(name: str, settings: UnitSettings) -> int:
     return (find_exit_code(name) or int(bool(settings.ready))) if has_more_to_do else 0  # it has ended at once
 
 
-def _insert_secrets(words: Sequence[str]) -> list[str]:
+def insert_secrets(words: Sequence[str]) -> list[str]:
     return [os.environ.get(word[2:-1], "") if SECRET_WORD.fullmatch(word) else word for word in words]
 
 
-def _prepare_node(name: str, settings: UnitSettings) -> int:
+def prepare_node(name: str, settings: UnitSettings) -> int:
     # The executor recognises a start that waits for a share by the command line of this child.
     if settings.shares and (code := run_interactively([RUNTIME, "step", UnitStep.CHECK_SHARES, *settings.shares])):
         return code
@@ -92,10 +92,10 @@ def _prepare_node(name: str, settings: UnitSettings) -> int:
 def _run_podman(name: str, settings: UnitSettings, fallback: Fallback) -> int:
     podman, _, *words = settings.podman
     node.add_gateway_address(words)
-    _remove_earlier_run(name)
+    remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
     container = NewContainer(name, settings.image, settings.user, Pins(name))
-    with _clean_pins_around(container.pins) as signals:
+    with clean_pins_around(container.pins) as signals:
         has_layer = fallback.choose_layer(has_layers=prepare_files(container, settings.preparations, words))
         if "--network=host" in words:
             connect_or_log(name, os.getpid())
@@ -103,15 +103,15 @@ def _run_podman(name: str, settings: UnitSettings, fallback: Fallback) -> int:
             with report_failure("the log cannot be prepared"):
                 prepare_log(name)
         command = [podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}"]
-        code = 0 if signals else run_interactively([*command, *_choose_hook(words, has_layer=has_layer)])
+        code = 0 if signals else run_interactively([*command, *choose_hook(words, has_layer=has_layer)])
         if code in NOT_CREATED and has_layer and (has_other_layer := fallback.replace_unmountable_layer()) is not None:
             remove_container(name, 0)
             Path(CONTAINER_MARK.format(name)).write_bytes(b"")
-            code = 0 if signals else run_interactively([*command, *_choose_hook(words, has_layer=has_other_layer)])
+            code = 0 if signals else run_interactively([*command, *choose_hook(words, has_layer=has_other_layer)])
     return TERMINATED if signals else code if code >= 0 else 128 - code
 
 
-def _remove_earlier_run(name: str) -> None:
+def remove_earlier_run(name: str) -> None:
     repair_layer_links()
     take_podman_layer(name)
     # A unit that was killed has left its container, which Podman still takes for running. The first attempt to remove it,
@@ -127,7 +127,7 @@ def _remove_earlier_run(name: str) -> None:
 
 
 @contextmanager
-def _clean_pins_around(pins: Pins) -> Iterator[list[int]]:
+def clean_pins_around(pins: Pins) -> Iterator[list[int]]:
     """Yield the list of signals that have asked for a stop. systemd sends them to Podman too, which gets time to react."""
     signals: list[int] = []
     pins.remove_all()
@@ -142,7 +142,7 @@ def _clean_pins_around(pins: Pins) -> Iterator[list[int]]:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
-def _choose_hook(words: Sequence[str], *, has_layer: bool) -> list[str]:
+def choose_hook(words: Sequence[str], *, has_layer: bool) -> list[str]:
     """Return Podman's words with one hook for both the layer and the name server, which saves a start of this program."""
     other_words = list(words)
     jobs = ["layer"] * has_layer
