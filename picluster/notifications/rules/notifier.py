@@ -340,7 +340,7 @@ class Notifier:
             *upkeep_alerts.judge_certificate_expiries(self._settings.certificates, wall_s),
         ]
 
-    def _write_due_messages(self, moment: Moment, running_nodes: Collection[str], snapshot: ClusterSnapshot) -> None:
+    def _write_due_messages(self, moment: Moment, running_nodes: Collection[str], snapshot: ClusterSnapshot | None) -> None:
         """Write the due messages to the ledger: one about an unannounced power cut, or else those about the alerts.
 
         Only a node's notifier knows whether it has lost power, and that starts after its agent. So those of the
@@ -369,7 +369,7 @@ class Notifier:
                 [entry.key for entry in self.ledger.entries if entry.is_open and self._is_subject_removed(entry.key)]
             )
             announcer.announce()
-            for alert, layer_id in upkeep_alerts.list_fresh_layers(snapshot):
+            for alert, layer_id in upkeep_alerts.list_fresh_layers(snapshot) if snapshot else ():
                 announcer.announce_once(alert, layer_id)
         if not moment.has_majority:
             new_ids = {message.id for message in announcer.ledger.messages} - {
