@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 from picluster.core.app_marks import advise_on_absence, describe_absence
@@ -75,6 +75,8 @@ CURES = {
 }
 """The advice and command for each reason why a service is unwell. All other reasons point to the service's log."""
 SEE_LOG_CURE = ("See its log", "picluster services logs {part}")
+ENDED_CURE = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_CURE[1])
+"""A container that is not restarted gets no trial of a fresh layer."""
 COPY_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY)
 SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL)
 SEPARATELY_REPORTED_CODES = (*COPY_CODES, *SPACE_CODES, Code.OUTDATED)
@@ -251,10 +253,11 @@ def _build_condition(
     )
 
 
-def choose_cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
+def choose_cure(reasons: Sequence[Reason], service: ServiceView) -> tuple[str, str]:
     """Return advice and command for the first reason that has a cure, or else those for reading the service's log."""
     reason = next((reason for reason in reasons if reason.code in CURES), None)
-    advice, command = CURES[reason.code] if reason else SEE_LOG_CURE
+    has_ended = service.app and any(cause.code is Code.ENDED for cause in reasons)
+    advice, command = CURES[reason.code] if reason else ENDED_CURE if has_ended else SEE_LOG_CURE
     app = service.app_name
     container = f"{app}/{service.name.removeprefix(f'{app}-')}"
     names = {"whole": app, "part": service.name, "container": container, "id": reason.value(1) if reason else ""}

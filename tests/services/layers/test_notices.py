@@ -17,6 +17,7 @@ from tests.core.conditions.test_verdicts import cluster, once
         (ServiceState.RUNNING, make_reason(Code.FRESH_LAYER, "it kept exiting", "0a1b"), "services kept --restore 0a1b"),
         (ServiceState.RUNNING, make_reason(Code.LAYER_NOT_KEPT, "cannot hold an overlay"), "in [apps.wiki]"),
         (ServiceState.FAILED, make_reason(Code.LAYER_SUSPECTED, "fill its volume"), "up --force-recreate wiki/worker"),
+        (ServiceState.FAILED, make_reason(Code.ENDED, "exited with code 1"), "up --force-recreate wiki/worker"),
     ],
 )
 def test_ps_has_the_reason_and_the_command(state, reason, command, has_other_part):
