@@ -63,6 +63,7 @@ COVERED = {
     "layers/test_common_apps": "services/layers services/checks",
     "layers/test_docker_side": "apps/moves",
     "layers/test_on_pis": "services/layers runtime services/containers",
+    "layers/test_rehearsed_layers": "services/rehearsals runtime core/conditions",
     "layers/test_repairs": "services/commands services/containers services/files runtime",
     "moves/test_docker_settings": "apps/moves/settings",
     "moves/test_random_mounts": "apps/moves apps/mounts",

@@ -11,6 +11,7 @@ from picluster.core.portable.processes import capture
 from picluster.runtime.places import CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
+from picluster.runtime.system.layers.power_cuts import mark_unused
 from picluster.runtime.system.layers.trials import end_trial, has_trial, locate_layers
 from picluster.runtime.system.mounts.folders import open_folder
 from picluster.runtime.system.notes import note_path, read_text, remove_file, say, write_text
@@ -81,6 +82,8 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
+    with report_failure("the end of its run cannot be noted in its layer"):
+        mark_unused(locate_layers(name, settings.preparations))
     code = apply_database_logs(settings.database_logs)
     return make_room(f"container-{name}.service") or code
 

@@ -3,6 +3,7 @@
     VOLUME/_layers/SERVICE/
         current/files     the upper directory of an overlay (Documentation/filesystems/overlayfs.rst)
         current/key       a link whose text is `ARCHITECTURE IMAGE-ID SETTINGS`; the layer is used only with these
+        current/in-use    exists while the container runs, and so after a power cut
         old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
         other-NAME/       a layer of another architecture, or one from Docker for another image
         aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it. The link `reason` says why
@@ -31,6 +32,9 @@ BY_SIZE = "size"
 REASON = places.REASON
 OUTDATED = places.OUTDATED
 REPLACES = "replaces"
+IN_USE = "in-use"
+FAILING_LAYERS = "/var/lib/picluster-rehearsals/failing-layers"
+"""A file with a container's name has the key of a layer on which its rehearsal has failed here, while a fresh one worked."""
 TRIAL = "trial"
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""

@@ -12,6 +12,7 @@ from picluster.runtime.places import CRASH_REPORT
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.layers.notices import note_running, note_suspicion
 from picluster.runtime.system.layers.overlay import MERGED, OPTIONS
+from picluster.runtime.system.layers.power_cuts import is_known_to_fail, mark_in_use
 from picluster.runtime.system.layers.selection import PIN, describe_database
 from picluster.runtime.system.layers.trials import begin_trial, end_trial, has_files, has_trial, locate_layers, pass_trial
 from picluster.runtime.system.mounts.folders import open_folder
@@ -19,7 +20,16 @@ from picluster.runtime.system.mounts.kernel import mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import complain, read_text, remove_file, say
 from picluster.runtime.system.programs import report_failure, run
-from picluster.services.layers.places import BY_CRASHES, BY_MOUNT, BY_OWNER, BY_REPLICA, FRESH_REQUESTS, OUTDATED, TRIAL
+from picluster.services.layers.places import (
+    BY_CRASHES,
+    BY_MOUNT,
+    BY_OWNER,
+    BY_REHEARSAL,
+    BY_REPLICA,
+    FRESH_REQUESTS,
+    OUTDATED,
+    TRIAL,
+)
 
 SHORTEST_TRIAL_S = 30
 """A container has to run this long on a fresh layer, before its old one counts as broken."""
@@ -54,8 +64,12 @@ class Fallback:
             if is_kept:
                 self._follow_request(read_text(request).strip() or BY_OWNER)
             remove_file(request)
+        elif is_kept and is_known_to_fail(self._name, self._layers):
+            self._follow_request(BY_REHEARSAL)
         elif is_kept and trial_s.isdecimal() and int(trial_s) and has_files(self._layers):
             self._try_fresh_layer(BY_CRASHES, max(SHORTEST_TRIAL_S, int(trial_s)))
+        if is_kept:
+            mark_in_use(f"{self._layers}/{TRIAL if self._trial_reason else CURRENT}")
         self._note_running("" if is_kept or not has_layers else "cannot store them")
         return is_kept
 

@@ -34,6 +34,7 @@ from picluster.services.rehearsals.copy_units import (
 )
 from picluster.services.rehearsals.results import ILLEGAL_INSTRUCTION, CopyResult
 from picluster.services.rehearsals.system.copy_networks import NODE, create_copy_networks, namespace_path, set_sysctls
+from picluster.services.rehearsals.system.layer_findings import request_fresh_layers
 from picluster.services.rehearsals.system.node_checks import is_share_alive
 from picluster.services.rehearsals.system.node_ports import bind_port, list_listeners
 from picluster.services.rehearsals.system.overlays import mount_overlay
@@ -113,15 +114,20 @@ class SecondCopy:
             return self._run_trials(trials, progress, lambda: None)
 
     def simulate_takeover(
-        self, watch_s: float, silent: Collection[str], guard: Callable[[], None], taken: Sequence[Port] = ()
+        self,
+        watch_s: float,
+        silent: Collection[str],
+        guard: Callable[[], None],
+        taken: Sequence[Port] = (),
+        fresh: Collection[str] = (),
     ) -> CopyResult:
         """Start and restart the copies as the executor would in a takeover, watch them, remove them, and return the result.
 
         The ports of the `silent` services do not answer on the holder either. `guard` is called at each poll. Copies in the
         node's network find the ports in `taken` occupied. `watch_s` limits how long each copy is watched, but one whose
-        readiness cannot be checked gets up to `UNCHECKED_S`.
+        readiness cannot be checked gets up to `UNCHECKED_S`. The services in `fresh` start on a fresh layer.
         """
-        with self._install_temporarily(), ExitStack() as placeholders:
+        with self._install_temporarily(fresh), ExitStack() as placeholders:
             with self._namespaces[NODE].enter():
                 for port in dict.fromkeys(replace(port, at="") for port in taken):
                     placeholders.enter_context(bind_port(port, is_shared=False))
@@ -247,11 +253,12 @@ class SecondCopy:
         return ""
 
     @contextmanager
-    def _install_temporarily(self) -> Iterator[None]:
+    def _install_temporarily(self, fresh: Collection[str] = ()) -> Iterator[None]:
         """Create the networks, files and units of the copies for the block. Afterwards, kill the copies and remove all
         that."""
         with create_copy_networks(self._services, self._addresses) as self._namespaces, self._stage.allow_copies():
             self._install()
+            request_fresh_layers({copy: name in fresh for name, copy in self._copy_names.items()})
             yield
 
     def _install(self) -> None:
