@@ -72,6 +72,9 @@ class _KeptRequest(RemoteRequest[Value]):
             "layers": {
                 service.name: map_layer_destinations(service) for service in self.inventory.services if service.layer
             },
+            "layer_volumes": {
+                service.name: service.locate_layer_files()[0].path for service in self.inventory.services if service.layer
+            },
             "disks": sorted({volume.disk_on(self.node) for volume in volumes} - {""}),
         }
 

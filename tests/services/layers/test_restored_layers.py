@@ -60,3 +60,9 @@ def test_what_the_container_starts_with(node, restored, letter, note, kept):
     said = " ".join(swap_in(node, {**request, "containers": ["web"]}))
     assert (read_letter_at_next_start(top / "_layers/web"), note in said, bool(said)) == (letter, True, bool(note))
     assert [path.name.partition("-")[0] for path, _ in find_layers(node, ["/srv/app"], LAYERS)] == kept
+
+
+def test_a_layer_that_stayed_in_another_volume_is_listed(node):
+    assert list(find_layers(node, ["/srv/app"], LAYERS, {"web": "/srv/app"})) == []
+    [(_, piece)] = find_layers(node, ["/srv/app"], LAYERS, {"web": "/srv/ssd"})
+    assert (piece["place"], piece["folders"]) == ("/srv/app/_layers/web/current", [LAYERS["web"]["/"]])

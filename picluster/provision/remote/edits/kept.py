@@ -77,7 +77,9 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
                     missing_disks.append(serial)
             pieces = dict(_find_kept_data(node, request.get("volumes", ()), roots))
             open_volumes = [volume["path"] for volume in request.get("volumes", ()) if _is_open(node, volume)]
-            pieces.update(kept_layers.find_layers(node, open_volumes, request.get("layers", {})))
+            pieces.update(
+                kept_layers.find_layers(node, open_volumes, request.get("layers", {}), request.get("layer_volumes"))
+            )
             pieces.update(_find_removed_volumes(node, removed_volumes, roots))
             if request["step"] == "list":
                 channel.send("kept", pieces=[_measure_piece(node, *pair) for pair in pieces.items()], unseen=missing_disks)

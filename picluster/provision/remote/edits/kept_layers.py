@@ -27,9 +27,10 @@ Destinations = Mapping[str, Optional[str]]  # noqa: UP045  Python 3.9 evaluates 
 
 
 def find_layers(
-    node: Node, open_volumes: list[str], layers: Mapping[str, Destinations]
+    node: Node, open_volumes: list[str], layers: Mapping[str, Destinations], layer_volumes: Mapping[str, str] | None = None
 ) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield the path and the description of each layer that has files. `open_volumes` are paths."""
+    """Yield the path and the description of each layer that has files. `open_volumes` are paths, and so are
+    `layer_volumes`, which tell by container where it has its layer now."""
     found = [(path, path, SET_ASIDE) for path in node.locate(SET_ASIDE).glob("[!.]*/[0-9]*") if not path.suffix]
     for files in node.locate(SET_ASIDE).glob("[!.]*/[aco]*/files"):
         unit = node.read_text(f"/etc/systemd/system/container-{files.parents[1].name}.service")
@@ -39,9 +40,9 @@ def find_layers(
     for volume in open_volumes:
         top = node.locate(volume)
         for files in top.glob("_layers/*/*/files"):
-            is_in_use = files.parent.name in ("new", "trial") or (
-                files.parent.name == "current" and files.parents[1].name in layers
-            )
+            name = files.parents[1].name
+            is_at_home = name in layers and (layer_volumes or {}).get(name, volume) == volume
+            is_in_use = files.parent.name in ("new", "trial") or (files.parent.name == "current" and is_at_home)
             if not is_in_use and files.resolve() == top.resolve() / files.relative_to(top):
                 found.append((files.parent, files, f"{volume}/_layers"))
     for path, files, parent in found:
