@@ -19,6 +19,8 @@ from picluster.services.containers.install import unit_path
 from picluster.services.layers.usage import LocalLayer, MeasureLocalLayers
 
 MEASURE_S = 300.0
+FITTING_SHARE = 0.9
+"""The share of the free space that `picluster.runtime.system.layers.selection` lets a layer take."""
 
 
 def read_unit(facts: Facts | None, service: Service) -> str:
@@ -57,7 +59,8 @@ def describe_oversized_layers(inventory: Inventory, facts: Mapping[str, Facts], 
             yield (
                 f"{service.name} has {format_size(layer.bytes)} outside its mounts, but the volume {volume.name} has room "
                 f"for {format_size(room_bytes)}. picluster up will start it without these files, and keep them on "
-                f"{node.name}: picluster services kept. To take them along, first {fix}, or delete some of them"
+                f"{node.name}: picluster services kept. To take them along, first {fix}, or delete some of them. "
+                "If they include a database, it waits for you instead"
             )
 
 
@@ -67,5 +70,7 @@ def _has_fixed_size(volume: Volume, node: str) -> bool:
 
 def _estimate_room(volume: Volume, node: str, layer: LocalLayer) -> int:
     if _has_fixed_size(volume, node):
-        return round(USABLE_FRACTION * volume.size_mb * MEGABYTE) - layer.used_bytes * layer.is_mounted
-    return layer.free_bytes - CARD_RESERVE_BYTES * (volume.is_copied and not layer.is_mounted)
+        free_bytes = USABLE_FRACTION * volume.size_mb * MEGABYTE - layer.used_bytes * layer.is_mounted
+    else:
+        free_bytes = layer.free_bytes - CARD_RESERVE_BYTES * (volume.is_copied and not layer.is_mounted)
+    return round(FITTING_SHARE * free_bytes)
