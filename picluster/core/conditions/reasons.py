@@ -77,6 +77,7 @@ class Code(enum.Enum):
     COPY_UNDER_WAY = "copy-under-way"
     VOLUME_LOW = "volume-low"
     VOLUME_FULL = "volume-full"
+    LAYER_LARGE = "layer-large"
     DAMAGE_FOUND = "damage-found"
     DATA_OUTSIDE = "data-outside"
     LAYER_SET_ASIDE = "layer-set-aside"
@@ -160,6 +161,7 @@ SENTENCES = {
     Code.COPY_UNDER_WAY: "{} gets one: {}",
     Code.VOLUME_LOW: "volume {} is {} % full",
     Code.VOLUME_FULL: "volume {} is full",
+    Code.LAYER_LARGE: "volume {} is running out of room on {}: {} has {} outside its mounts",
     Code.DAMAGE_FOUND: "damaged data was found on {}",
     Code.DATA_OUTSIDE: "a takeover would lose {} outside its volumes, in {}",
     Code.LAYER_SET_ASIDE: "it has restarted without {} from outside its volumes, in {}",

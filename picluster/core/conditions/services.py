@@ -78,7 +78,7 @@ SEE_LOG_CURE = ("See its log", "picluster services logs {part}")
 ENDED_CURE = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_CURE[1])
 """A container that is not restarted gets no trial of a fresh layer."""
 COPY_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY)
-SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL)
+SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL, Code.LAYER_LARGE)
 SEPARATELY_REPORTED_CODES = (*COPY_CODES, *SPACE_CODES, Code.OUTDATED)
 """Reasons of a running service that have a condition of their own."""
 ABSENT_STATES = (NodeState.SILENT, NodeState.LEFT)
@@ -278,12 +278,11 @@ def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> I
             reasons=copy_reasons,
             explained=explained,
         )
-    for cause in reasons:
-        if cause.code in SPACE_CODES:
-            volume = cause.value()
-            section = "apps" if volume == service.app else "volumes"
-            advice, command = advise_on_space(cause, f"{section}.{volume}")
-            yield build(ConditionKind.VOLUME_SPACE, volume, f"{subject}: {cause}", advice, command, reasons=(cause,))
+    for volume in dict.fromkeys(cause.value() for cause in reasons if cause.code in SPACE_CODES):
+        causes = tuple(cause for cause in reasons if cause.code in SPACE_CODES and cause.value() == volume)
+        section = "apps" if volume == service.app else "volumes"
+        cure = advise_on_space(causes[-1], f"{section}.{volume}")  # a large layer is named last, and is the cause
+        yield build(ConditionKind.VOLUME_SPACE, volume, f"{subject}: {describe_reasons(causes)}", *cure, reasons=causes)
     if other_reasons := tuple(cause for cause in reasons if cause.code not in SEPARATELY_REPORTED_CODES):
         cure = (
             ("", "") if all(cause.code is Code.HANDOVER for cause in other_reasons) else choose_cure(other_reasons, service)

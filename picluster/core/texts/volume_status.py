@@ -57,8 +57,11 @@ def build_space_reason(
 
 
 def advise_on_space(cause: Reason, section: str) -> tuple[str, str]:
-    """Return advice and a command for a volume that is low on space. `cause` comes from `build_space_reason`, and `section`
+    """Return advice and a command for a volume that is low on space. `cause` has one of the `SPACE_CODES`, and `section`
     is the volume's section in the inventory."""
+    if cause.code is Code.LAYER_LARGE:
+        advice = "picluster doctor names the directory. To delete everything outside its mounts"
+        return advice, f"picluster up --force-recreate {cause.value(2)} --delete-layer"
     limit, app_size, other_size = (cause.value(index) for index in (2, 3, 4))
     usage_text = f"The app's files take {app_size}. " if app_size else ""
     if other_size:

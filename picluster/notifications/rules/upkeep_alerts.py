@@ -112,8 +112,10 @@ def judge_volume_space(snapshot: ClusterSnapshot, inventory: Inventory) -> Itera
             delay_s = FULL_S if is_full else LOW_S
             verb = "cannot" if is_full else "will soon be unable to"
             text = f"{service.app_name} {verb} save its data"
+            if condition.reasons[0].code is Code.LAYER_LARGE:
+                text = "If that goes on, apps or their replicas will have no room for their data"
             yield Alert(
-                key, _capitalise(describe_reasons(condition.reasons[:1])), delay_s, condition.severity, text, condition.cure
+                key, _capitalise(describe_reasons(condition.reasons)), delay_s, condition.severity, text, condition.cure
             )
         elif service.name in running:
             yield Alert(key, f"Volume {name} has space again", FREED_S)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from picluster.core.conditions.reasons import Code
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
@@ -30,15 +31,28 @@ def check_layers(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding
             yield unknown(f"the files of its containers cannot be measured: {layers.failure}")
         elif layers.usage:
             services = (service for service in inventory.services if service.layer and service.name in layers.usage)
-            findings = [one for service in services for one in _judge_layer(inventory, service, layers.usage[service.name])]
+            reported = _list_reported_containers(examined)
+            findings = [
+                finding
+                for service in services
+                for finding in _judge_layer(inventory, service, layers.usage[service.name], service.name in reported)
+            ]
             yield from findings or [good("no container writes much outside its mounts")]
 
 
-def _judge_layer(inventory: Inventory, service: Service, usage: Sequence[DirectoryUsage]) -> Iterator[Finding]:
+def _list_reported_containers(examined: ExaminedNode) -> set[str]:
+    """Return the containers whose layers the replicator warns of. It knows the room on the replicas."""
+    views = examined.snapshot.services if examined.snapshot else ()
+    return {reason.value(2) for view in views for reason in view.running_reasons if reason.code is Code.LAYER_LARGE}
+
+
+def _judge_layer(
+    inventory: Inventory, service: Service, usage: Sequence[DirectoryUsage], is_reported: bool
+) -> Iterator[Finding]:
     volume = next(volume for volume in service.volumes if service.layer and volume.name == service.layer.volume)
     is_fixed = volume.size_mb and not volume.grows and not volume.disks
     large_bytes = min(LARGE_BYTES, LARGE_SHARE * volume.size_mb * MEGABYTE) if is_fixed else LARGE_BYTES
-    if (total_bytes := sum(one.bytes for one in usage)) >= large_bytes:
+    if (total_bytes := sum(one.bytes for one in usage)) >= (1 if is_reported else large_bytes):
         observation = f"{service.name} has {format_size(total_bytes)} outside its mounts"
         directory = find_main_directory({one.path: one.bytes for one in usage})
     elif (recent_bytes := sum(one.recent_bytes for one in usage)) >= BUSY_BYTES:

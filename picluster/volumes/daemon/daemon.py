@@ -72,12 +72,29 @@ class CardSpace(Protocol):
         """Return the size of the app's files, or None while they are being counted."""
 
 
+class LayerSpace(Protocol):
+    """The watch on the layers in open volumes: `picluster.volumes.space.system.layers`."""
+
+    def find_warning(self, volume: Volume, space: Space) -> Reason | None: ...
+
+    def forget(self, volume: Volume) -> None: ...
+
+    def measure_replica_room(self, volume: Volume) -> int: ...
+
+
 class Replicator:
     """Serves the copied volumes of one node to its services, its users and the other nodes."""
 
-    def __init__(self, node: LocalNode, starts: WarmStarts | None = None, card: CardSpace | None = None) -> None:
+    def __init__(
+        self,
+        node: LocalNode,
+        starts: WarmStarts | None = None,
+        card: CardSpace | None = None,
+        layers: LayerSpace | None = None,
+    ) -> None:
         self._node = node
         self._card = card
+        self._layers = layers
         self._starts = starts
         self._record = MajorityRecord(node)
         self._copies = SnapshotCopies(node, self._record)
@@ -290,6 +307,8 @@ class Replicator:
                 return self._copies.answer(self._get_local_volume(request.volume), request)
             case messages.TakeStartList() if self._starts is not None:
                 return self._starts.receive(request, pieces)
+            case messages.AskRoom() if self._layers is not None:
+                return messages.Room(self._layers.measure_replica_room(self._get_local_volume(request.volume)))
             case messages.AskBlank():
                 return self._first_copy.answer(self._get_local_volume(request.volume))
             case messages.AskAccepted() | messages.DiscardData():
@@ -421,6 +440,9 @@ class Replicator:
             if (level := space.is_low + space.is_full) > warned_level:
                 self._node.report_space(str(warnings[-1]))
             self._space_warnings[volume.name] = 0 if space.is_ample else max(level, warned_level)
+            warnings.append(self._layers.find_warning(volume, space) if self._layers else None)
+        elif self._layers:
+            self._layers.forget(volume)
         self._node.write_note(copies_note_name(volume.name), encode_reasons(*warnings))
 
     def _explain_space(self, volume: Volume, space: Space) -> Reason | None:

@@ -45,6 +45,7 @@ from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.assignment import Assignment, explain_restart, extract_membership
 from picluster.volumes.rules.mirror import choose_mirror_port
+from picluster.volumes.space.system.layers import LayerWatch
 from picluster.volumes.space.system.watch import SpaceWatch
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
 from picluster.volumes.system.damage_scan import CheckFile, MirrorFile, StoredFiles
@@ -133,7 +134,13 @@ class ServedVolumes:
         )
         self._starts = WarmStarts(self._node, lists)
         self._space = SpaceWatch(PLACE, (), write_log)
-        self.replicator = Replicator(self._node, self._starts, self._space)
+        layers = LayerWatch(
+            PLACE,
+            self._node.name,
+            lambda volume: self._assignment.users.get(volume, ()),
+            lambda node, volume: self._node.call(node, messages.AskRoom(volume)).free_bytes,
+        )
+        self.replicator = Replicator(self._node, self._starts, self._space, layers)
         self._guard = WriteGuard(partial(has_data, self._node), log)
         self._polling: dict[str, threading.Lock] = {}
         """A lock for each volume, which is held during its poll."""

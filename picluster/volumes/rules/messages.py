@@ -54,7 +54,14 @@ class Blank:
     is_blank: bool
 
 
-Answer = Blank | CopyHealth | Digest | Recorded | Snapshots | Accepted | Noted
+@frozen_dataclass
+class Room:
+    """How much more a node's copy of the volume could take."""
+
+    free_bytes: int
+
+
+Answer = Blank | Room | CopyHealth | Digest | Recorded | Snapshots | Accepted | Noted
 AnswerKind = TypeVar("AnswerKind", bound=Answer)
 Message = TypeVar("Message")
 
@@ -163,6 +170,11 @@ class AskBlank(Request[Blank]):
     """Asks whether the receiver has nothing of the volume. Replicators of 0.7.0 refuse it."""
 
 
+@dataclass(frozen=True)
+class AskRoom(Request[Room]):
+    """Asks for the free space of the receiver's copy. Replicators of 0.8.0 refuse it."""
+
+
 KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     ReadRecord: ("read", Recorded),
     WriteRecord: ("write", Recorded),
@@ -178,6 +190,7 @@ KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     AskHealth: ("health", CopyHealth),
     DigestBlock: ("digest", Digest),
     AskBlank: ("blank", Blank),
+    AskRoom: ("room", Room),
 }
 """The `do` and the class of the answer, for each class of request."""
 

@@ -161,6 +161,12 @@ KINDS = {
         (backup(BackupState.NEVER), INFO, HEALTHY, "no backup yet. To make one: picluster backup wiki")
     ],
     ConditionKind.VOLUME_SPACE: [
+        (
+            running(Code.LAYER_LARGE, "pages", "pi2", "wiki", "1 GB"),
+            WARNING,
+            HEALTHY,
+            "--force-recreate wiki --delete-layer",
+        ),
         (running(Code.VOLUME_LOW, "pages", 85), WARNING, HEALTHY, "size in [volumes.pages] and run: picluster up"),
         (running(Code.VOLUME_FULL, "pages", app="pages"), BAD, DEGRADED, "size in [apps.pages] and run: picluster up"),
     ],

@@ -72,7 +72,7 @@ FIRST_VALUES = {Code.NO_DEVICE: "/dev/ttyUSB0", Code.DATA_WAITS: "waits for pi2"
 @pytest.mark.parametrize("code", [code for code in SENTENCES if code is not Code.READING])
 def test_each_sentence_is_read_as_its_own_code(code):
     """Otherwise a node of an earlier release, which passes on only the sentence, would change its meaning."""
-    sent = Reason(code, (FIRST_VALUES.get(code, "12"), "34")[: SENTENCES[code].count("{}")])
+    sent = Reason(code, (FIRST_VALUES.get(code, "12"), "34", "56", "78")[: SENTENCES[code].count("{}")])
     assert parse_reasons(str(sent)) == (sent,)
     assert filter_notices(code, ["something else", str(sent)]) == [str(sent)]
     assert is_lossy(str(sent)[:20]) is (code is Code.LINK_LOSSY)

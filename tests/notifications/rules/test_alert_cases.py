@@ -88,6 +88,7 @@ def backup(state, age_s=None, **changes):
         (cluster(wiki(), pi3=SILENT), "failover:wiki", WARNING, math.inf),  # part of the message about its cause
         (cluster(wiki(pi2="failed")), "failover:wiki", WARNING, math.inf),
         (noting(Code.VOLUME_FULL, "pages"), "volume:pages", BAD, 10),
+        (noting(Code.LAYER_LARGE, "pages", "pi2", "wiki", "1 GB"), "volume:pages", WARNING, 5 * MINUTE_S),
         (noting(Code.VOLUME_LOW, "pages", 91), "volume:pages", WARNING, 5 * MINUTE_S),
         (board(disk_percent=98), "card:pi1", BAD, 10),
         (board(disk_percent=90), "card:pi1", WARNING, 5 * MINUTE_S),

@@ -27,6 +27,7 @@ EXCHANGES = [
     (messages.AskHealth("home", verify=False), {"do": "health"}, HEALTH, {"usable": True}),
     (messages.DigestBlock("home", 7), {"do": "digest", "block": 7}, messages.Digest("ab"), {"digest": "ab"}),
     (messages.AskBlank("home"), {"do": "blank"}, messages.Blank(True), {"is_blank": True}),
+    (messages.AskRoom("home"), {"do": "room"}, messages.Room(7), {"free_bytes": 7}),
 ]
 
 
