@@ -9,6 +9,6 @@
     rules/             the decisions of all these
 
 Nodes get it as one file for the system's Python (`picluster.provision.software.standalone`), and a takeover waits for it
-three times per container. So it imports only the standard library and light modules of picluster, and starts no program
+twice per container. So it imports only the standard library and light modules of picluster, and starts no program
 where a system call will do. `picluster.services` writes the units and files that it reads.
 """

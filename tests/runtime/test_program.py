@@ -84,7 +84,7 @@ def test_it_needs_only_the_standard_library():
 
 
 @pytest.mark.parametrize(
-    ("words", "more"), [(("admit", "web"), ("subprocess", "pathlib", "typing")), (("start", "web"), ()), (("hook",), ())]
+    ("words", "more"), [(("admit", "web"), ("subprocess", "pathlib", "typing")), (("start", "web"), ())]
 )
 def test_a_takeover_waits_for_no_heavy_import(script, words, more):
     script.stand_in("podman")

@@ -19,12 +19,11 @@ from picluster.runtime.system.programs import log_with_tag, read_command_line
 from picluster.services.containers.places import INTERNAL, NAME_SERVER, NAMES, UPSTREAM
 
 
-def run_hook(*jobs: str) -> int:
-    """The jobs are "layer", "network" and "workdir". The others include the last."""
+def run_hook(*jobs: str, name: str = "") -> int:
+    """The jobs are "layer" and "network". Without the container's `name`, Podman has to be this process's parent."""
     configuration = json.loads(sys.stdin.buffer.read())
-    words = read_command_line(os.getppid())
-    names = (word.removeprefix("--name=") for word in words if word.startswith("--name="))
-    name = next(names, "".join(words[-1:]))  # `podman init` has it as its last word
+    options = () if name else read_command_line(os.getppid())
+    name = next((word.removeprefix("--name=") for word in options if word.startswith("--name=")), name)
     try:
         _create_working_directory(configuration)
     except OSError as error:  # Podman fails next, unless a mount has the directory

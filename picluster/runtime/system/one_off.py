@@ -31,6 +31,7 @@ from picluster.core.unit_steps import UnitStep, describe_interrupted_restore
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.places import CONTAINER_MARK
 from picluster.runtime.rules.layer_choice import CURRENT
+from picluster.runtime.system.hook_server import serve_hook
 from picluster.runtime.system.layers.selection import PIN
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
@@ -41,7 +42,6 @@ from picluster.runtime.system.preparations import prepare_files
 from picluster.runtime.system.programs import run, succeeds
 from picluster.runtime.system.start import (
     TERMINATED,
-    choose_hook,
     clean_pins_around,
     insert_secrets,
     prepare_node,
@@ -200,15 +200,14 @@ def _run_container(plan: OneOffPlan) -> int:
     code = TERMINATED
     with clean_pins_around(container.pins) as signals:
         has_layer = prepare_files(container, settings.preparations, words)
-        words = choose_hook(words, has_layer=has_layer and os.path.isdir(f"{container.pins / PIN}/{CURRENT}"))
+        has_layer = has_layer and os.path.isdir(f"{container.pins / PIN}/{CURRENT}")
         if "--network=host" in words and not plan.is_container_running:
             connect_or_log(name, os.getpid())
-        if not signals:
-            code = (
-                _run_with_files(plan, podman, words)
-                if plan.order.is_for_files
-                else run_interactively([podman, "run", *words])
-            )
+        with serve_hook(name, words, has_layer=has_layer) as words:
+            if not signals and plan.order.is_for_files:
+                code = _run_with_files(plan, podman, words)
+            elif not signals:
+                code = run_interactively([podman, "run", *words])
     return TERMINATED if signals else code if code >= 0 else 128 - code
 
 

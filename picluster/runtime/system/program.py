@@ -3,7 +3,6 @@
     admit SERVICE CONDITION...    decides whether a service that runs once may start, and opens its volumes
     start|stop|clean-up SERVICE   the life of a container; its settings come on standard input
     release SERVICE VOLUME...     closes the volumes of a service that has stopped
-    hook JOB...                   what Podman runs before it creates a container
     links ACTION...               applies the links between apps
     step STEP ARGUMENT...         one of `UnitStep`
 
@@ -45,10 +44,6 @@ def _run_command(arguments: Sequence[str]) -> int:
             from picluster.runtime.system.volumes import release_volumes
 
             return release_volumes(*rest)
-        case "hook", *rest:
-            from picluster.runtime.system.hook import run_hook
-
-            return run_hook(*rest)
         case "links", *rest:
             from picluster.runtime.system.network.links import run_links_command
 

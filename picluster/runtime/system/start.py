@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from picluster.core.portable.processes import replace_process, run_interactively
@@ -15,6 +14,7 @@ from picluster.runtime.places import CONMON_PID, CONTAINER_MARK
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
+from picluster.runtime.system.hook_server import serve_hook
 from picluster.runtime.system.layers.fallback import Fallback
 from picluster.runtime.system.layers.from_podman import take_podman_layer
 from picluster.runtime.system.logs import prepare_log
@@ -22,17 +22,14 @@ from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network import node, packet_rules
 from picluster.runtime.system.network.links import connect_or_log, has_links
-from picluster.runtime.system.notes import read_text, write_text
+from picluster.runtime.system.notes import read_text
 from picluster.runtime.system.preparations import plant_seed, prepare_files
 from picluster.runtime.system.programs import list_children, read_command_line, report_failure, run
 from picluster.runtime.system.stop import find_exit_code, remove_container
 from picluster.runtime.system.supervisor import Supervisor
-from picluster.services.containers.places import HOOKS
 from picluster.services.containers.unit_settings import UnitSettings
 from picluster.services.logs.places import log_path
 
-OWN_HOOKS = "/run/picluster-hooks"
-HOOK_TIMEOUT_S = 660
 NOT_CREATED = (125, 126, 127)
 """The exit codes that are Podman's own (man 1 podman-run)."""
 TERMINATED = 128 + signal.SIGTERM
@@ -103,11 +100,11 @@ def _run_podman(name: str, settings: UnitSettings, fallback: Fallback) -> int:
             with report_failure("the log cannot be prepared"):
                 prepare_log(name)
         command = [podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}"]
-        code = 0 if signals else run_interactively([*command, *choose_hook(words, has_layer=has_layer)])
+        code = 0 if signals else _run_with_hook(name, command, words, has_layer=has_layer)
         if code in NOT_CREATED and has_layer and (has_other_layer := fallback.replace_unmountable_layer()) is not None:
             remove_container(name, 0)
             Path(CONTAINER_MARK.format(name)).write_bytes(b"")
-            code = 0 if signals else run_interactively([*command, *choose_hook(words, has_layer=has_other_layer)])
+            code = 0 if signals else _run_with_hook(name, command, words, has_layer=has_other_layer)
     return TERMINATED if signals else code if code >= 0 else 128 - code
 
 
@@ -142,23 +139,9 @@ def clean_pins_around(pins: Pins) -> Iterator[list[int]]:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
-def choose_hook(words: Sequence[str], *, has_layer: bool) -> list[str]:
-    """Return Podman's words with one hook for both the layer and the name server, which saves a start of this program."""
-    other_words = list(words)
-    jobs = ["layer"] * has_layer
-    with suppress(ValueError):
-        other_words.remove(f"--hooks-dir={HOOKS}")
-        jobs.append("network")
-    if not jobs and any(word.startswith("--workdir=") for word in words):
-        jobs.append("workdir")
-    if not jobs:
-        return other_words
-    folder = f"{OWN_HOOKS}/{'-'.join(jobs)}"
-    if not os.path.exists(file := f"{folder}/picluster.json"):
-        hook = {"path": RUNTIME, "args": [RUNTIME, "hook", *jobs], "env": ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"]}
-        settings = {"version": "1.0.0", "when": {"always": True}, "stages": ["precreate"]}
-        write_text(file, json.dumps({**settings, "hook": {**hook, "timeout": HOOK_TIMEOUT_S}}))
-    return [f"--hooks-dir={folder}", *other_words]
+def _run_with_hook(name: str, command: Sequence[str], words: Sequence[str], *, has_layer: bool) -> int:
+    with serve_hook(name, words, has_layer=has_layer) as hooked_words:
+        return run_interactively([*command, *hooked_words])
 
 
 def _complete_start(name: str, conmon: int, settings: UnitSettings, supervisor: Supervisor) -> int:

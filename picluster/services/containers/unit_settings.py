@@ -34,7 +34,7 @@ class UnitSettings(NamedTuple):
     seeds: Sequence[Sequence[str]] = ()
     """Each is a volume's folder, a path in it, and an archive."""
     preparations: Sequence[Sequence[str]] = ()
-    """The work on its layer and folders, in order. `picluster.runtime.system.start` lists the kinds."""
+    """The work on its layer and folders, in order. `picluster.runtime.system.preparations` lists the kinds."""
     ready: Sequence[str] = ()
     """The start ends when this command passes in the container."""
     health_file: str = ""

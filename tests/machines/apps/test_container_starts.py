@@ -83,7 +83,7 @@ def test_containers_restart_and_move_with_few_programs(stage):
                 owner.asks(line, 0)
             stage.until(lambda: starts(stage, 61) >= starts_before + 2, "the app has started twice", 120.0)
         commands = set(re.findall(rf'\["{RUNTIME}", "([a-z-]+)"', "\n".join(executed)))
-        assert commands >= {"admit", "start", "hook", "stop", "clean-up", "release"}
+        assert commands >= {"admit", "start", "stop", "clean-up", "release"}
         assert [line for line in executed if re.search(NEEDLESS_PROGRAMS, line)] == []
         holder = stage.pi(successor)
         stage.until(lambda: RUNTIME not in holder.run("ps", "-e", "-o", "args"), "no Python stays with a container")
