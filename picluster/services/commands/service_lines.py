@@ -10,6 +10,7 @@ from picluster.core.app_marks import advise_on_absence
 from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import find_failure_by_name, list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import find_node_rehearsal
 from picluster.core.conditions.services import choose_cure, judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
@@ -159,7 +160,7 @@ def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceV
     failure = find_failure_by_name(snapshot, service.name if is_part else name)
     if failure and failure.cure and (not is_part or failure.services[0] == service.name):
         yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
-    elif not failure and not is_well(service):
+    elif not failure and (not is_well(service) or any(one.code is Code.LAYER_LARGE for one in service.running_reasons)):
         warnings = list_conditions_of_kind(
             snapshot, ConditionKind.SITE_DOWN, ConditionKind.VOLUME_SPACE, ConditionKind.SERVICE_WARNING
         )

@@ -48,6 +48,11 @@ def test_an_app_that_needs_a_word_gets_all_of_its_lines(unwell):
     assert list(describe_overview(cluster(unwell))) == list(describe_service_states(cluster(unwell)))
 
 
+def test_a_large_layer_comes_with_its_cure():
+    wiki = app("wiki", (RUNNING, make_reason(Code.LAYER_LARGE, "wiki", "pi2", "wiki", "1 GB")))
+    assert "--force-recreate wiki" in " ".join(" ".join(describe_overview(cluster(wiki))).split())
+
+
 def test_what_is_wrong_follows_the_table():
     snapshot = cluster(app("wiki", stopped=True), app("shop"))
     _, row, gap, *details = describe_overview(snapshot)
