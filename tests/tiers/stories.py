@@ -62,6 +62,7 @@ COVERED = {
     "layers/test_common_apps": "services/layers services/checks",
     "layers/test_crash_leftovers": "runtime services/rules services/rehearsals",
     "layers/test_docker_side": "apps/moves",
+    "layers/test_following": "runtime controller/edits provision/remote/edits backup volumes/space",
     "layers/test_on_pis": "services/layers runtime services/containers",
     "layers/test_rehearsed_layers": "services/rehearsals runtime core/conditions",
     "layers/test_repairs": "services/commands services/containers services/files runtime",
