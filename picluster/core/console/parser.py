@@ -13,8 +13,12 @@ from picluster.errors import PiclusterError
 
 Declared = TypeVar("Declared", bound=Options)
 
-KEPT_ABBREVIATIONS = {("picluster up", "--a"): "--allow-downgrade"}
+KEPT_ABBREVIATIONS = {("picluster up", "--a"): "--allow-downgrade", ("picluster up", "--de"): "--detach"}
 """Abbreviations that an earlier release accepted, and that a new option has made ambiguous."""
+DOCKER_OPTIONS = {
+    ("picluster run", "--rm"): "this runs a command on the Pis. For a container: picluster services run APP COMMAND"
+}
+"""What to tell someone who has taken a command for Docker's command of the same name."""
 
 
 def parse_options(options: type[Declared], line: Sequence[str], program: str, description: str = "") -> Declared:
@@ -28,6 +32,8 @@ def parse_options(options: type[Declared], line: Sequence[str], program: str, de
     namespace, unknown_arguments = parser.parse_known_args(line)
     if "--dry-run" in unknown_arguments:
         raise refuse_option(program, "--dry-run")
+    if unknown_arguments and (advice := DOCKER_OPTIONS.get((program, unknown_arguments[0]))):
+        parser.error(advice)
     if unknown_arguments:
         parser.error(f"unrecognized arguments: {' '.join(unknown_arguments)}")
     values = {}

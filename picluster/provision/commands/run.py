@@ -51,15 +51,12 @@ class RunOptions(InventoryOption, LimitOption):
         help="give up on a node if the command takes longer than this many seconds (default: no limit)",
     )
     json: bool = flag("--json", help="print each node's output and exit code as JSON, after all nodes have finished")
-    rm: bool = flag("--rm", help="")
     command: tuple[str, ...] = remainder("-- COMMAND", help="the command to run on each node, with its arguments")
 
 
 def run(options: RunOptions) -> int:
     """Run the user's command on the selected nodes, print their output, and return the combined exit code."""
     command = options.command
-    if options.rm:
-        raise PiclusterError(f"this runs a command on the Pis themselves. {IN_CONTAINER}")
     if not command:
         raise PiclusterError("no command given; run: picluster run -- COMMAND")
     path, inventory = open_inventory(options.inventory)
