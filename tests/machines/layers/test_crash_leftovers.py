@@ -102,7 +102,8 @@ def test_an_app_comes_back_wherever_recreating_helps_and_no_file_is_lost(stage):
         (stage.desk / app).mkdir()
         compose = format_compose(app, f"127.0.0.1:{PORT}/plain:1", restart="always", ports=["8080:80"])
         (stage.desk / app / "compose.yml").write_text(compose)
-        text += APP.format(app, number, KEEP_S, chance.choice(["true", "false"]))
+        # A rehearsal would fail `up` for the database.
+        text += APP.format(app, number, KEEP_S, "false" if app == "database" else chance.choice(["true", "false"]))
     inventory.write_text(text)
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)

@@ -53,11 +53,14 @@ def said_in_container(script, *options, is_broken=False):
         (hooks / "names.json").write_text(format_network_hook(str(podman.script.path)))
         if is_broken:
             podman.script.stand_in("dnsmasq", "exit 2")
-            podman.script.stand_in("logger")
+        podman.script.stand_in("logger", f'echo "$*" >{place}/reason')
         container = read_options(Container("app"), ("--add-host=db:10.88.144.9", *options))
         own = [f"--hooks-dir={hooks}", *format_podman_options(add_name_server(container))]
         common = ("--cgroups=disabled", "--log-driver=none", f"--network=ns:{path}")
-        return podman.run("podman", "run", *common, *own, podman.image(), "sh", "-c", script)
+        try:
+            return podman.run("podman", "run", *common, *own, podman.image(), "sh", "-c", script)
+        finally:
+            print(*(file.read_text() for file in Path(place).glob("reason")))  # Podman drops the errors of a hook
 
 
 @pytest.mark.slow
