@@ -23,7 +23,7 @@ from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.requests import NodeRequest
 from picluster.services.commands.data_swap import bring_address_to_volume
 from picluster.services.commands.start_stop import control_services, require_services
-from picluster.services.orders.control import ALIVE, get_service_view
+from picluster.services.orders.control import get_service_view, has_stopped
 
 Value = TypeVar("Value")
 
@@ -129,7 +129,7 @@ def stop_services(cluster: Cluster, names: Sequence[str]) -> None:
     control_services(cluster, "stop", running)
     snapshot = cluster.fetch_snapshot()
     for view in (get_service_view(snapshot, name) for name in names):
-        if not view.stopped or any(report.state in ALIVE for report in view.nodes):
+        if not has_stopped(view):
             raise PiclusterError(f"{view.name} has not stopped, or a command still runs on its data. See picluster ps")
 
 

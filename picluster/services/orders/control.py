@@ -45,6 +45,15 @@ def list_service_nodes(service: ServiceView) -> tuple[str, ...]:
     return service.runs_on or tuple(nodes_that_tried)
 
 
+def has_stopped(service: ServiceView) -> bool:
+    """Tell whether the service has ended on order, and nothing starts it again.
+
+    An executor that still reports a failure has not heard of the order, and may restart the service at any moment.
+    """
+    pending_states = (*ALIVE, ServiceState.FAILED) if service.run is RunMode.ONCE else ALIVE
+    return service.stopped and not any(report.state in pending_states for report in service.nodes)
+
+
 def refuse_while_ending(snapshot: ClusterSnapshot, names: Iterable[str]) -> None:
     """Raise ControlError if a stopped service still has processes, as during `services run`. No further stop ends those."""
     for view in (get_service_view(snapshot, name) for name in names):
@@ -75,12 +84,7 @@ def change_service_state(
     request = REQUESTS[verb](name)
     if verb == "stop":
         agents.ask(None, StopService(name, lasting))
-        return _wait_for_service(
-            agents,
-            name,
-            lambda current: current.stopped and not any(report.state in ALIVE for report in current.nodes),
-            show,
-        )
+        return _wait_for_service(agents, name, has_stopped, show)
     failed_nodes = [report.node for report in view.nodes if report.state is ServiceState.FAILED]
     if verb == "start":
         agents.ask(None, request)

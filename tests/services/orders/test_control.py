@@ -54,6 +54,12 @@ def test_a_stop_is_done_when_the_service_has_ended_everywhere():
     assert view == home(STOPPED, stopped=True)
 
 
+def test_a_stop_of_a_crashing_service_waits_until_its_executor_has_heard_of_it():
+    """Until then, the next restart may come while a command works on the data."""
+    unheard = home(FAILED, stopped=True)
+    assert changed("stop", home(FAILED), unheard, unheard, home(STOPPED, stopped=True))[1] == home(STOPPED, stopped=True)
+
+
 @pytest.mark.parametrize("end", [RUNNING, FAILED])
 def test_a_start_is_done_when_it_runs_or_has_failed(end):
     cluster, view = changed("start", home(STOPPED, stopped=True), home(STOPPED), home(ServiceState.STARTING), home(end))

@@ -26,7 +26,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import bring_address_to_volume, open_volume
 from picluster.services.commands.saved_app_marks import mark_apps, remove_origins
 from picluster.services.health.readiness_wait import wait_until_services_answer
-from picluster.services.orders.control import ALIVE, get_service_view
+from picluster.services.orders.control import get_service_view, has_stopped
 from picluster.services.orders.mark_storage import collect_marks, list_nodes_without_marks
 from picluster.services.updates.requests import IsAtWork
 
@@ -120,14 +120,12 @@ class PiSide:
     def await_stop(self) -> None:
         """Wait until all services of the apps have stopped on the Pis. Raises PiclusterError if that takes too long."""
 
-        def has_stopped(snapshot: ClusterSnapshot) -> bool:
-            """Return whether every service of the apps is marked as stopped, and is alive on no node."""
-            views = [get_service_view(snapshot, service.name) for service in self._services]
-            return all(view.stopped and not any(report.state in ALIVE for report in view.nodes) for view in views)
+        def have_stopped(snapshot: ClusterSnapshot) -> bool:
+            return all(has_stopped(get_service_view(snapshot, service.name)) for service in self._services)
 
         show_progress(f"stopping {join_with_and(self._apps)} on the Pis")
         timeout_s = SERVICE_CHANGE_TIMEOUT_S + sum(service.stop_s for service in self._services)
-        if not has_stopped(self._cluster.wait(has_stopped, timeout_s)):
+        if not have_stopped(self._cluster.wait(have_stopped, timeout_s)):
             raise PiclusterError(f"{join_with_and(self._apps)} did not stop on the Pis in time. See picluster ps")
 
     def await_answer(self) -> list[str]:
