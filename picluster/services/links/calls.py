@@ -8,7 +8,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
-from picluster.services.containers.name_server import GATEWAY, has_name_server
+from picluster.services.containers.name_server import has_name_server
+from picluster.services.containers.places import GATEWAY
 from picluster.services.links.machine_ports import GATEWAY_NAME, LOOPBACK_NAMES, list_gateway_ports, list_localhost_ports
 from picluster.services.links.name_servers import may_span_move
 from picluster.services.links.peers import (
@@ -75,11 +76,6 @@ def _find_links(inventory: Inventory, caller: Service, moved_ports: Sequence[Mov
                 works = can_translate(owner) and port.is_open_to(caller)
                 may_span = address == port.old_address and may_span_move(inventory, caller, port)
                 yield Link(caller, port.service, host, number, port.protocol, works, may_span)
-
-
-def list_called_apps(inventory: Inventory, app: str) -> list[str]:
-    """Return the sorted names of the other apps that this app's settings call."""
-    return sorted({link.callee.app for link in list_links(inventory) if link.caller.app == app})
 
 
 def form_groups(

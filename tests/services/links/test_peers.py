@@ -8,7 +8,7 @@ from picluster.inventory.files import read_for_nodes
 from picluster.inventory.loader import list_inventory_warnings
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.json_form import collect_version_settings
-from picluster.services.links.calls import describe_cut_links, form_groups, list_called_apps, list_links
+from picluster.services.links.calls import describe_cut_links, form_groups, list_links
 from picluster.services.links.install import format_links
 from picluster.services.links.peers import list_linked_hosts
 from tests.services.links.homes import OLD, find_service, write_home
@@ -74,7 +74,6 @@ def test_nodes_know_the_links_of_commands_files_and_variables(tmp_path):
     )
     inventory = load(read_for_nodes(tmp_path / "home.toml")[1].decode(), "cluster.toml")
     assert [link.target for link in list_links(inventory)] == ["sensor:80", "mosquitto", "192.168.1.20:1883"]
-    assert list_called_apps(inventory, "notes") == ["mqtt"]
     for machine_address, callers in (("192.168.1.20", ["sensor"]), ("192.168.1.30", ["sensor", "notes"])):
         assert [line.split()[0] for line in describe_cut_links(inventory, ["mqtt"], (), machine_address)] == callers
     apps = ["watch", "sensor", "mqtt", "notes", "wiki", "blog"]
