@@ -5,7 +5,7 @@ a fixed address, and the names of all others in its /etc/hosts; that of an app a
 one file follow the same floating address, so they are always on the same node.
 
 A container of an app gets only the names of those that share a network with it, and exchanges packets with no others
-(the step `network-hook` of `picluster-step`). For the containers of other apps, see `picluster.services.links`.
+(`picluster.runtime.system.hook`). For the containers of other apps, see `picluster.services.links`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from picluster.core.model.containers import (
 )
 from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath
-from picluster.services.containers.name_server import CONTAINERS, GATEWAY
+from picluster.services.containers.places import CONTAINERS, GATEWAY
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
 ANY_ADDRESS = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?:/\d\d?)?")

@@ -16,8 +16,8 @@ from picluster.core.model.containers import (
     Ulimit,
 )
 from picluster.services.containers.limits import parse_megabytes
-from picluster.services.containers.name_server import ADDRESS, GATEWAY
 from picluster.services.containers.option_reader import parse_tmpfs
+from picluster.services.containers.places import GATEWAY, NAME_SERVER
 
 DOCKER_GATEWAY = "172.17.0.1"
 ARM_PLATFORM = re.compile(r"linux/(?:arm.*|aarch64)")
@@ -66,7 +66,7 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         mac_address=_read_text(section, "mac_address"),
         hosts=tuple(_read_extra_hosts(section, "127.0.0.1" if draft.host_network else GATEWAY)),
         # Docker's own name server would forward to itself here.
-        dns_servers=tuple(server for server in _read_names(section, "dns") if server != ADDRESS),
+        dns_servers=tuple(server for server in _read_names(section, "dns") if server != NAME_SERVER),
         dns_search=_read_texts(section, "dns_search"),
         dns_options=_read_texts(section, "dns_opt"),
     )

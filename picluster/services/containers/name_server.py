@@ -7,13 +7,8 @@ from dataclasses import replace
 
 from picluster.core.model.containers import Container
 from picluster.core.model.services import Service
-from picluster.services.containers.places import CONTAINERS as CONTAINERS  # noqa: PLC0414
-from picluster.services.containers.places import GATEWAY as GATEWAY  # noqa: PLC0414
-from picluster.services.containers.places import HOOKS as HOOKS  # noqa: PLC0414
-from picluster.services.containers.places import INTERNAL as INTERNAL  # noqa: PLC0414
-from picluster.services.containers.places import NAME_SERVER, NAMES, UPSTREAM
+from picluster.services.containers.places import HOOKS, NAME_SERVER, NAMES, UPSTREAM
 
-ADDRESS = NAME_SERVER
 DNSMASQ = "dnsmasq-base"
 HOOK = f"{HOOKS}/names.json"
 HOST = re.compile(r"\w[\w-]{0,62}(?:\.[\w-]{1,63})*\.?:[0-9.]+", re.ASCII)
@@ -38,5 +33,5 @@ def add_name_server(container: Container) -> Container:
         # As with Docker, `notes` is the container of another app, also if the search domain has a site notes.home.
         network = replace(network, dns_options=(*network.dns_options, "ndots:0"))
     return replace(
-        container, annotations=(*annotations, *container.annotations), network=replace(network, dns_servers=(ADDRESS,))
+        container, annotations=(*annotations, *container.annotations), network=replace(network, dns_servers=(NAME_SERVER,))
     )

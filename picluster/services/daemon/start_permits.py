@@ -4,7 +4,7 @@ Each service has a file of its name below /run, with one line:
 
     UNTIL LIFE-END UNIT AFTER…
 
-UNTIL is what systemd's start condition compares with /proc/uptime (the step `check-permit` of `picluster-step`), in
+UNTIL is what systemd's start condition compares with the uptime (`picluster.runtime.rules.admission`), in
 hundredths of a second; LIFE-END is in nanoseconds, for the next run of the executor.
 
 A container that was started under the present lease also has a file `.NAME.started`, with the note of its ending before
