@@ -24,6 +24,7 @@ class OutdatedCopy(House):
         self.disks["pi2"].mark_layers_outdated = self.marks.append
         self.start("pi1").append("a")
         until(lambda: ["a"] in self.disks["pi2"].copies.values())
+        self.until_current("pi1", "pi2")  # or the record from before its first copy would end the next wait
         self.cut("pi2")
         self.until_current("pi1")
         self.disks["pi1"].live.append("b")
