@@ -150,6 +150,7 @@ VERBS = {
     "services ps album": 0,
     "services logs album": 0,
     "services exec album -- sh -c :": 0,
+    "services run album -- sh -c :": 0,
     "services rehearse album": 0,
     "services update album --dry-run": 0,
     "services kept album": 0,
