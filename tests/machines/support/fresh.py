@@ -80,6 +80,7 @@ class FreshStage:
         self.is_asking = False
         """Whether the client runs for `holder`. It takes a third of a core, so it rests while a command is typed."""
         self.columns = COLUMNS
+        self._began_s = time.monotonic()
         self.desk = world.directory / "desk"
         self.desk.mkdir(mode=0o700)
         # Of its own, so that nobody's edits are new software in the midst of a test.
@@ -118,6 +119,8 @@ class FreshStage:
             said = typed(
                 command, answers, directory=self.desk, environment=self.environment, most_s=most_s, columns=self.columns
             )
+        started_s = time.monotonic() - said.took_s - self._began_s
+        print(f"at {started_s:.0f} s, for {said.took_s:.1f} s, code {said.code}: picluster {' '.join(words)}", flush=True)
         assert code in (None, said.code), f"picluster {' '.join(words)} ended with {said.code}. It showed:\n{said.screen}"
         return said
 
