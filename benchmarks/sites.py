@@ -1,4 +1,4 @@
-"""What the front door costs beside HAProxy set up by hand: `make bench-sites`.
+"""What the reverse proxy costs beside HAProxy set up by hand: `make bench-sites`.
 
     by hand      the shortest configuration that spreads requests over three servers and checks them
     picluster    what `[sites]` of an inventory becomes
@@ -125,10 +125,10 @@ def measure(place: Path, rounds: int, round_s: int) -> int:
 
 def ours(place: Path) -> str:
     """The configuration of a node, with its files here."""
-    door = load(INVENTORY, "home.toml").services[-1]
-    made = dict(door.made_files)
+    reverse_proxy = load(INVENTORY, "home.toml").services[-1]
+    made = dict(reverse_proxy.made_files)
     (place / "sites").mkdir()
-    for path, _ in door.secrets:
+    for path, _ in reverse_proxy.secrets:
         (place / Path(path).name).write_text("for new devices\n", encoding="utf-8")
     (place / "sites.html").write_text(made[OVERVIEW], encoding="utf-8")
     text = made[CONFIGURATION].replace(f"{CERTIFICATES}/", f"{place}/sites/").replace(OVERVIEW, f"{place}/sites.html")

@@ -222,7 +222,7 @@ class Witnessed(Request, do="witnessed"):
 
 
 class SitesDown(Request, do="sites-down"):
-    """Report the URLs of the sites that this node's front door cannot serve, one per line."""
+    """Report the URLs of the sites that this node's reverse proxy cannot serve, one per line."""
 
     urls: str = ""
 

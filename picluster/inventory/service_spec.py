@@ -52,7 +52,7 @@ class ServiceSpec:
     has_ports_at_address: bool = False
     """Whether the ports are open at the floating address alone."""
     door_ports: tuple[int, ...] = ()
-    """Ports in the container that only the front door may reach."""
+    """Ports in the container that only the reverse proxy may reach."""
     mounts: tuple[MountSpec, ...] = ()
     layer: MountSpec | None = None
     """The directory for the container's layer."""

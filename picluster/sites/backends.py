@@ -14,7 +14,7 @@ from picluster.sites.settings import Site, Sites
 class Server:
     name: str
     host: str
-    """An IP address, or a name that the companion of the door's node answers."""
+    """An IP address, or a name that the companion of the proxy's node answers."""
     agent_port: int | None = None
     """The port at which the server's node tells whether it wants requests. If None, only the service's port is checked."""
     first_address: str = ""

@@ -1,4 +1,4 @@
-"""The checks for `picluster doctor`: names that do not lead to the front door, and programs that have its ports."""
+"""The checks for `picluster doctor`: names that do not lead to the reverse proxy, and programs that have its ports."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ OWN_DNS_ADVICE = "In your router, set your own DNS service as the only DNS serve
 
 
 def check_site_names(evidence: Evidence) -> Iterator[Finding]:
-    """Yield findings on whether the name of each site resolves to the front door's address.
+    """Yield findings on whether the name of each site resolves to the reverse proxy's address.
 
     The names were looked up on the controller, which usually asks the same DNS server as other devices.
     """
@@ -36,7 +36,7 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
 
 
 def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
-    """Yield a finding on whether another program on a node uses a port that the front door needs."""
+    """Yield a finding on whether another program on a node uses a port that the reverse proxy needs."""
     inventory = evidence.inventory
     node = inventory.node(examined_node.node) if inventory else None
     if not inventory or not node or not any(service.answers_at for service in list_planned_services(inventory, node)):

@@ -16,13 +16,13 @@ class ResolvedSiteNames:
     """The addresses to which the names of the sites resolve."""
 
     address: str
-    """The front door's floating address, to which all names should resolve."""
+    """The reverse proxy's floating address, to which all names should resolve."""
     addresses: Mapping[str, tuple[str, ...]]
     """The addresses of each name; the tuple is empty if the name does not resolve."""
     own_dns: bool = False
     """Whether the cluster's own DNS service answers the names."""
     old_addresses: tuple[str, ...] = ()
-    """The other floating addresses that lead to the front door."""
+    """The other floating addresses that lead to the reverse proxy."""
 
 
 def resolve_site_names(

@@ -100,7 +100,7 @@ def _find_serving_site(name: str, path: str, sites: Mapping[str, Site]) -> Site 
 
 
 def _is_port_open(service: Service, port: int) -> bool:
-    """Return whether the network can reach a port of a service directly, rather than only through the front door."""
+    """Return whether the network can reach a port of a service directly, rather than only through the reverse proxy."""
     container = service.container
     if container is None or port not in container.door_ports:
         return True

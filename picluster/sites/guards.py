@@ -20,7 +20,7 @@ DECODE = r"""regsub("%(25)+(?=[0-9a-f]{2})",%,gi),url_dec,regsub("\x5c",/,g)"""
 DROP_PARAMETERS = 'regsub(";[^/]*",,g)'
 """Servlet containers ignore what follows a semicolon in a segment."""
 IS_HTTPS = "{ req.hdr(x-forwarded-proto) -m str https }"
-"""The door has set this header itself, also for a request that another node has passed on."""
+"""The proxy has set this header itself, also for a request that another node has passed on."""
 REFUSE = "http-request deny deny_status 400 if"
 CONTAINER_NETWORKS = (IPv4Network(CONTAINERS), IPv4Network("172.16.0.0/12"))
 """Podman's network and those of Docker. A guard that admits all of either admits every container."""

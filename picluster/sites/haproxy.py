@@ -18,7 +18,7 @@ from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import pihole_page, relay
 from picluster.sites.backends import Server, list_site_servers
 from picluster.sites.guards import list_routing_rules, list_tcp_rules
-from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, HTTP_PORTS, OVERVIEW_PAGE, Site, Sites
+from picluster.sites.settings import GUARDS_CONFIRMED, HTTP_PORTS, OVERVIEW_PAGE, REVERSE_PROXY, Site, Sites
 
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
@@ -87,7 +87,7 @@ resolvers nodes
     hold timeout 1h
     hold other 1h
 """
-DOOR = """
+FRONTEND_TEMPLATE = """
 frontend door
     mode http
     no log
@@ -136,7 +136,7 @@ def render_haproxy_drop_in() -> str:
     save_state_program = SAVE_STATE.format(socket=SOCKET, state=STATE)
     lines = (
         "[Unit]",
-        f"ConditionFileNotEmpty=!{ports_stamp_path(FRONT_DOOR)}",
+        f"ConditionFileNotEmpty=!{ports_stamp_path(REVERSE_PROXY)}",
         "[Service]",
         f"ConfigurationDirectory={CERTIFICATES.removeprefix('/etc/')} {USERLISTS.removeprefix('/etc/')}",
         f'Environment="CONFIG={CONFIGURATION} -f {USERLISTS}"',
@@ -144,7 +144,7 @@ def render_haproxy_drop_in() -> str:
         "ExecReload=/usr/sbin/haproxy -Ws -f $CONFIG -c -q $EXTRAOPTS",
         f'ExecReload=-/usr/bin/python3 -c "{save_state_program}"',
         "ExecReload=/bin/kill -USR2 $MAINPID",
-        f"ExecStartPre={format_step(UnitStep.AWAIT_GUARDS, FRONT_DOOR, GUARDS_CONFIRMED)}",
+        f"ExecStartPre={format_step(UnitStep.AWAIT_GUARDS, REVERSE_PROXY, GUARDS_CONFIRMED)}",
         f"ExecStop={format_step(UnitStep.AWAIT_HANDOVER)}",
     )
     return "".join(f"{line}\n" for line in lines)
@@ -168,7 +168,7 @@ def render_haproxy_configuration(
     http, https = (_format_bind_arguments(inventory, address, port) for port in (HTTP, HTTPS))
     relayed = relay.list_relayed_sites(inventory, sites)
     certificates = f"{CERTIFICATES}/ crt-list {relay.CERTIFICATE_LIST}" if relayed else f"{CERTIFICATES}/"
-    text += DOOR.format(
+    text += FRONTEND_TEMPLATE.format(
         http=http, https=https, certificates=certificates, many=RETRY_LIMIT_REQUESTS_PER_S, claims=f"'{PROXY_HEADERS}'"
     )
     callers = sorted({find_calling_address(inventory, service) for service in inventory.services} - {""})
@@ -190,7 +190,7 @@ def render_haproxy_configuration(
 def _list_bare_address_rules(sites: Sites, downloads: Mapping[str, str]) -> Iterator[str]:
     """Yield the rules that give requests for the bare address the name of its site, and so that site's guards and paths.
 
-    The front door's own pages stay at the address.
+    The reverse proxy's own pages stay at the address.
     """
     if site := sites.bare_site:
         yield from (f"acl own_page path /{name}" for name in (OVERVIEW_PAGE, *downloads))
@@ -199,7 +199,7 @@ def _list_bare_address_rules(sites: Sites, downloads: Mapping[str, str]) -> Iter
 
 
 def _add_pihole_site(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:
-    """Return the sites plus one for the name pi.hole, if the front door shares Pi-hole's address.
+    """Return the sites plus one for the name pi.hole, if the reverse proxy shares Pi-hole's address.
 
     Nothing is added if that site exists, or if it would lead past the guard of another site.
     """
@@ -211,7 +211,7 @@ def _add_pihole_site(inventory: Inventory, sites: Sites, address: IPAddress) -> 
 
 
 def list_bound_addresses(inventory: Inventory, port_number: int) -> list[str]:
-    """Return the addresses at which the front door binds a port, besides its floating address.
+    """Return the addresses at which the reverse proxy binds a port, besides its floating address.
 
     The list is usually empty, which means that it binds all addresses. That is impossible if a container has the port at its
     own address; the list then has 127.0.0.1 and the nodes' IPv4 addresses at which no container has the port.

@@ -31,7 +31,7 @@ from picluster.sites.haproxy import (
     render_haproxy_drop_in,
 )
 from picluster.sites.pihole_page import add_pihole_page_rules
-from picluster.sites.settings import DROP_IN, FRONT_DOOR, HTTP_PORTS, UNIT, Site, Sites
+from picluster.sites.settings import DROP_IN, HTTP_PORTS, REVERSE_PROXY, UNIT, Site, Sites
 from picluster.sites.vpn.service import add_vpn_rules, find_vpn_service
 
 EXAMPLE = "photos.home"
@@ -47,8 +47,8 @@ def complete_inventory(root: Table, inventory: Inventory) -> Inventory:
 def _add_sites(root: Table, inventory: Inventory) -> Inventory:
     """Read `[sites]` and `[certificates]`, and return the inventory with the sites and the services that they need.
 
-    Those are the front door and, for public domains, `certificates`. Mistakes are recorded in `root`. The inventory is
-    returned unchanged if it has no site, or no address for the front door.
+    Those are the reverse proxy and, for public domains, `certificates`. Mistakes are recorded in `root`. The inventory is
+    returned unchanged if it has no site, or no address for the reverse proxy.
     """
     sites_table, sections = root.domain_sections("sites", EXAMPLE, with_paths=True)
     sites_by_key = {
@@ -65,7 +65,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
                 "address", "no sites are defined", f"Add a section [sites.{quote_value(EXAMPLE)}], or delete the line"
             )
         return inventory
-    floating = _choose_door_address(sites_table, inventory)
+    floating = _choose_proxy_address(sites_table, inventory)
     if floating is None:
         return inventory
     sites = Sites(floating.name, _read_bare_address(sites_by_key, sections, floating), public_domains=domains)
@@ -75,7 +75,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
         sites_table.warn(
             "address", "with IPv6, the reverse proxy reaches only published ports", "Publish them in the Compose files"
         )
-    _check_door_name_is_free(sites_table, inventory)
+    _check_proxy_name_is_free(sites_table, inventory)
     _check_ports(sites_table, sections, sites, inventory, floating)
     inventory = replace(
         inventory, services=tuple(_attach_sites_to_service(service, sites, floating) for service in inventory.services)
@@ -84,14 +84,18 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
         inventory, sites.names, floating.address, [domain.name for domain in domains]
     )
     sites = replace(sites, names_known=names_known)
-    door = _build_front_door_service(inventory, sites, floating)
-    added_services = (build_certificates_service(root, inventory, floating.name, domains), door) if domains else (door,)
+    reverse_proxy = _build_reverse_proxy_service(inventory, sites, floating)
+    added_services = (
+        (build_certificates_service(root, inventory, floating.name, domains), reverse_proxy) if domains else (reverse_proxy,)
+    )
     inventory = replace(inventory, settings=(*inventory.settings, sites), services=(*inventory.services, *added_services))
-    return replace(inventory, configuration=_mark_door_address_drained(inventory.configuration, floating))
+    return replace(inventory, configuration=_mark_proxy_address_drained(inventory.configuration, floating))
 
 
-def _read_bare_address(sites: Mapping[str, Site], sections: Mapping[str, Table], door: FloatingAddress) -> tuple[Site, ...]:
-    """Return the sites, with the front door's address in the one that sets `bare_address`, and in its paths."""
+def _read_bare_address(
+    sites: Mapping[str, Site], sections: Mapping[str, Table], reverse_proxy: FloatingAddress
+) -> tuple[Site, ...]:
+    """Return the sites, with the reverse proxy's address in the one that sets `bare_address`, and in its paths."""
     name = None
     for key, site in sites.items():
         section = sections[key]
@@ -108,31 +112,31 @@ def _read_bare_address(sites: Mapping[str, Site], sections: Mapping[str, Table],
             section.add("bare_address", f"the site {name} already has the address", "Delete the line in one of the two")
         else:
             name = site.name
-    host = f"[{door.address}]" if door.address.version == 6 else str(door.address)
+    host = f"[{reverse_proxy.address}]" if reverse_proxy.address.version == 6 else str(reverse_proxy.address)
     return tuple(replace(site, bare_address=host) if site.name == name else site for site in sites.values())
 
 
-def _mark_door_address_drained(configuration: Configuration, floating: FloatingAddress) -> Configuration:
-    """Return the configuration in which only the front door's address drains its connections before it moves."""
+def _mark_proxy_address_drained(configuration: Configuration, floating: FloatingAddress) -> Configuration:
+    """Return the configuration in which only the reverse proxy's address drains its connections before it moves."""
     addresses = (replace(other, drained=other == floating) for other in configuration.addresses)
     return replace(configuration, addresses=tuple(addresses))
 
 
-def _attach_sites_to_service(service: Service, sites: Sites, door: FloatingAddress) -> Service:
-    """Return the service with the URLs of its sites, the front door's address, and the ports to drain.
+def _attach_sites_to_service(service: Service, sites: Sites, reverse_proxy: FloatingAddress) -> Service:
+    """Return the service with the URLs of its sites, the reverse proxy's address, and the ports to drain.
 
     A service lets its requests end before it stops only if other nodes go on answering.
     """
     service_sites = [site for site in sites.sites if site.service == service.name]
-    if service.container and service.container.door_ports and door.address.version == 4:
-        service = replace(service, container=replace(service.container, door=str(door.address)))
+    if service.container and service.container.door_ports and reverse_proxy.address.version == 4:
+        service = replace(service, container=replace(service.container, door=str(reverse_proxy.address)))
     ports = {site.port for site in service_sites if service.run is RunMode.EVERYWHERE and not site.holder}
     return replace(
         service, drained_ports=tuple(sorted(ports)), sites=tuple(site.url for site in service_sites if site.allow != ())
     )
 
 
-def _build_front_door_service(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Service:
+def _build_reverse_proxy_service(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Service:
     """Return the service `front-door`: HAProxy with its configuration, overview page, secrets and certificates."""
     from picluster.sites.certificates.page import PAGE, SERVED, list_served_files  # noqa: PLC0415  only clusters with sites need it
     from picluster.sites.overview import render_overview_page  # noqa: PLC0415  as above
@@ -151,7 +155,7 @@ def _build_front_door_service(inventory: Inventory, sites: Sites, floating: Floa
     generated_files |= {relay.CERTIFICATE_LIST: relay.CERTIFICATE_LIST_TEXT} if is_relaying else {}
     guarded_ports = (port for site in sites.sites if site.allow for port in ((site.listen,) if site.listen else HTTP_PORTS))
     return Service(
-        FRONT_DOOR,
+        REVERSE_PROXY,
         UNIT,
         RunMode.EVERYWHERE,
         floating.name,
@@ -183,12 +187,12 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         if "holder" in section:
             section.add("holder", "only a service has a holder", "Delete the line")
         host, port = _parse_external_target(section, target or "") if target is not None else ("", 0)
-        possible_door_addresses = (
+        possible_proxy_addresses = (
             address
             for address in inventory.configuration.addresses
             if str(address.address) == host.strip("[]") and not address.once
         )
-        if (host.startswith("127.") or host == "[::1]" or any(possible_door_addresses)) and port in (*HTTP_PORTS, listen):
+        if (host.startswith("127.") or host == "[::1]" or any(possible_proxy_addresses)) and port in (*HTTP_PORTS, listen):
             section.warn(
                 "to",
                 "this may point to the reverse proxy itself, which would cause a loop",
@@ -315,8 +319,8 @@ def _is_ip_literal(host: str) -> bool:
     )
 
 
-def _choose_door_address(sites_table: Table, inventory: Inventory) -> FloatingAddress | None:
-    """Return the floating address of the front door, or None, with a mistake recorded, if the choice is unclear.
+def _choose_proxy_address(sites_table: Table, inventory: Inventory) -> FloatingAddress | None:
+    """Return the floating address of the reverse proxy, or None, with a mistake recorded, if the choice is unclear.
 
     Unless `[sites]` names an address, it is chosen among those without a single-instance service, which would have a long
     lease.
@@ -349,42 +353,42 @@ def _choose_door_address(sites_table: Table, inventory: Inventory) -> FloatingAd
     return None
 
 
-def _check_door_name_is_free(sites_table: Table, inventory: Inventory) -> None:
-    """Record a mistake for each service that uses the front door's name or HAProxy's unit."""
+def _check_proxy_name_is_free(sites_table: Table, inventory: Inventory) -> None:
+    """Record a mistake for each service that uses the reverse proxy's name or HAProxy's unit."""
     for service in inventory.services:
-        if service.name == FRONT_DOOR or service.unit == UNIT:
-            problem = f"the sites need {UNIT} and the name {FRONT_DOOR}, which [services.{service.name}] uses"
+        if service.name == REVERSE_PROXY or service.unit == UNIT:
+            problem = f"the sites need {UNIT} and the name {REVERSE_PROXY}, which [services.{service.name}] uses"
             sites_table.findings.add(sites_table.path, problem, "Delete that service, or the sites")
 
 
 def _check_ports(
     sites_table: Table, sections: Mapping[str, Table], sites: Sites, inventory: Inventory, floating: FloatingAddress
 ) -> None:
-    """Record a mistake for each port of the front door that a site, a service, SSH or picluster also uses on its nodes.
+    """Record a mistake for each port of the reverse proxy that a site, a service, SSH or picluster also uses on its nodes.
 
     `sections` has each site's table, by key, and gets the mistakes about its `listen`. Those about the HTTP and HTTPS ports
     go to `sites_table`.
     """
-    table_by_door_port = dict.fromkeys(HTTP_PORTS, sites_table)
+    table_by_proxy_port = dict.fromkeys(HTTP_PORTS, sites_table)
     # HAProxy would not start with such a port, and so serve no site at all.
     reserved_ports = {
         port for node in inventory.nodes for port in (node.access.port, node.port, node.port + 1, agent_port(node))
     }
     for site in sites.sites:
-        if site.listen in table_by_door_port:
+        if site.listen in table_by_proxy_port:
             sections[site.key].add("listen", f"the reverse proxy already uses port {site.listen}", "Choose another port")
         elif site.listen in reserved_ports:
             sections[site.key].add("listen", f"SSH or picluster uses port {site.listen} on the Pis", "Choose another port")
         elif site.listen is not None:
-            table_by_door_port[site.listen] = sections[site.key]
+            table_by_proxy_port[site.listen] = sections[site.key]
     for service in inventory.services:
         shared_nodes = [
             node.name for node in list_candidates_with_data(inventory, service) if node.name in floating.candidate_names
         ]
-        for port in sorted(set(_list_ports_at_door_address(service, sites, floating)) & table_by_door_port.keys()):
+        for port in sorted(set(_list_ports_at_proxy_address(service, sites, floating)) & table_by_proxy_port.keys()):
             if shared_nodes:
                 problem = f"the reverse proxy and {service.name} both need port {port} on {shared_nodes[0]}"
-                table = table_by_door_port[port]
+                table = table_by_proxy_port[port]
                 fix = f"Choose another port for {service.name}, or run the two on different candidate nodes"
                 if table is sites_table:
                     sites_table.findings.add(sites_table.path, problem, fix)
@@ -392,10 +396,10 @@ def _check_ports(
                     table.add("listen", problem, f"Choose another one, such as listen = {10_000 + port % 10_000}")
 
 
-def _list_ports_at_door_address(service: Service, sites: Sites, door: FloatingAddress) -> Iterator[int]:
-    """Return the TCP ports that a service uses at the front door's address, as far as the inventory tells."""
+def _list_ports_at_proxy_address(service: Service, sites: Sites, reverse_proxy: FloatingAddress) -> Iterator[int]:
+    """Return the TCP ports that a service uses at the reverse proxy's address, as far as the inventory tells."""
     tcp_ports = [port for port in service.ports if port.protocol == "tcp"]
-    ports_elsewhere = {port.number for port in tcp_ports if port.at not in ("", str(door.address))}
+    ports_elsewhere = {port.number for port in tcp_ports if port.at not in ("", str(reverse_proxy.address))}
     used_ports = (*(port.number for port in tcp_ports), *(site.port for site in sites.sites if site.service == service.name))
     return (number for number in used_ports if number not in ports_elsewhere)
 

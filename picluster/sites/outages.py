@@ -1,4 +1,4 @@
-"""Decides which sites are down, from what the front door at the sites' address finds behind them.
+"""Decides which sites are down, from what the reverse proxy at the sites' address finds behind them.
 
 A site that leads to a machine outside the cluster is never down by itself, since a printer or a NAS may be off on purpose.
 """
@@ -11,7 +11,7 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.sites import EVERY_SITE, list_reported_sites
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, ServiceNodeView, ServiceView
-from picluster.sites.settings import FRONT_DOOR, Sites
+from picluster.sites.settings import REVERSE_PROXY, Sites
 
 DOWN_S = 15.0
 """How long a site may be without a backend while no start, stop or move explains that."""
@@ -25,10 +25,10 @@ class SiteOutages:
     def __init__(self, node: str, sites: Sites) -> None:
         self._node = node
         self._address = sites.address
-        self._services = {site.url: site.service for site in sites.sites if site.service} | {EVERY_SITE: FRONT_DOOR}
+        self._services = {site.url: site.service for site in sites.sites if site.service} | {EVERY_SITE: REVERSE_PROXY}
         self._silent_since_s: dict[str, float] = {}
         self.down: set[str] = set()
-        """The URLs of the sites that are down, and `EVERY_SITE` if the front door itself is."""
+        """The URLs of the sites that are down, and `EVERY_SITE` if the reverse proxy itself is."""
 
     @property
     def is_steady(self) -> bool:
@@ -64,7 +64,7 @@ class SiteOutages:
         floating = snapshot.find_address(view.address)
         if view.run is RunMode.ONCE and floating is not None and floating.holder is None:
             return True
-        reports = (report for report in view.nodes if view.name != FRONT_DOOR or report.node == self._node)
+        reports = (report for report in view.nodes if view.name != REVERSE_PROXY or report.node == self._node)
         return any(map(_is_starting_or_stopping, reports))
 
 

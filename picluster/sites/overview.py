@@ -1,4 +1,4 @@
-"""The first page of the front door: the sites of the house, and whether they answer.
+"""The first page of the reverse proxy: the sites of the house, and whether they answer.
 
 HAProxy itself fills in how many servers of a site are up (`lf-file`), so it needs no other program and no script.
 """

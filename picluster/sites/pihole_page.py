@@ -1,6 +1,7 @@
-"""Makes http://pi.hole/admin/ open Pi-hole's page, which has another port than 80 so that the front door can have that.
+"""Makes http://pi.hole/admin/ open Pi-hole's page, which has another port than 80 so that the reverse proxy can have that.
 
-Where the front door answers at Pi-hole's address, it forwards the name. Elsewhere the kernel changes the port (man 8 nft).
+Where the reverse proxy answers at Pi-hole's address, it forwards the name. Elsewhere the kernel changes the port (man 8
+nft).
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ def list_pihole_pages(inventory: Inventory) -> Iterator[tuple[Service, IPAddress
 def add_pihole_page_rules(inventory: Inventory) -> Inventory:
     """Return the inventory with nftables rules that redirect port 80 of each Pi-hole's address to its web page.
 
-    There is no redirection if the front door or a service uses port 80 at that address.
+    There is no redirection if the reverse proxy or a service uses port 80 at that address.
     """
     sites = inventory.setting(Sites)
     changed_services = {}

@@ -16,10 +16,10 @@ def list_ports(query: PortQuery) -> Iterator[NeededPort]:
     inventory = query.inventory
     node = query.node
     sites = inventory.setting(Sites)
-    door = inventory.configuration.find_address(sites.address) if sites else None
-    if sites is None or door is None:
+    reverse_proxy = inventory.configuration.find_address(sites.address) if sites else None
+    if sites is None or reverse_proxy is None:
         return
-    if node.name in door.candidate_names:
+    if node.name in reverse_proxy.candidate_names:
         for number in (*HTTP_PORTS, *(site.listen for site in sites.sites if site.listen)):
             yield NeededPort(number, "tcp", "sites", Use.CLIENTS)
     if sites.public_domains and node.role is Role.MEMBER:
@@ -32,10 +32,10 @@ def list_ports(query: PortQuery) -> Iterator[NeededPort]:
             continue
         is_balanced = service.run is RunMode.EVERYWHERE and not site.holder
         if is_balanced:
-            yield NeededPort(agent_port(node), "tcp", "the reverse proxy's checks", Use.PEERS, door.candidate_names)
+            yield NeededPort(agent_port(node), "tcp", "the reverse proxy's checks", Use.PEERS, reverse_proxy.candidate_names)
         is_remote = is_balanced or service.address != sites.address
         if is_remote and (service.container is None or service.container.uses_host_network):
-            yield NeededPort(site.port, "tcp", service.name, Use.REQUIRED, door.candidate_names)
+            yield NeededPort(site.port, "tcp", service.name, Use.REQUIRED, reverse_proxy.candidate_names)
 
 
 PART = Ports(list_ports)

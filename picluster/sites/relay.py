@@ -1,10 +1,10 @@
 """Lets the sites answer at each Pi's own address, where the home's DNS may still point.
 
 An app's unpublished port lets in only the sites' address, which one node holds. So the HAProxy of any other node passes such
-a request on to that address. It names the visitor. Both doors prove by TLS that they have the cluster's certificate.
+a request on to that address. It names the visitor. Both proxies prove by TLS that they have the cluster's certificate.
 
-Doors of 0.6.0 sent a key in clear instead. So that an upgrade can roll, all doors go on with that for an hour. Afterwards
-the key only lets `picluster drill` ask whether such a port accepts a connection.
+Proxies of 0.6.0 sent a key in clear instead. So that an upgrade can roll, all proxies go on with that for an hour.
+Afterwards the key only lets `picluster drill` ask whether such a port accepts a connection.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SECRETS = ((KEY_FILE, KEY_SECRET), (CERTIFICATE_FILE, CERTIFICATE_SECRET))
 SERVER_NAME = "relay.picluster"
 CERTIFICATE_LIST = "/etc/haproxy/relay.list"
 CERTIFICATE_LIST_TEXT = f"{CERTIFICATE_FILE} [verify required ca-file {CERTIFICATE_FILE}] {SERVER_NAME}\n"
-"""Only a client that asks for this name has to show a certificate, so doors need no port of their own."""
+"""Only a client that asks for this name has to show a certificate, so proxies need no port of their own."""
 HEADER = "x-picluster-relay"
 """The header of a relayed request, which carries the key or a hyphen, the visitor's address, and the visitor's scheme."""
 IS_RELAYED = "{ var(txn.relayed) -m str yes }"
@@ -39,7 +39,7 @@ def find_required_source(inventory: Inventory, site: Site) -> str:
 
 
 def list_relayed_sites(inventory: Inventory, sites: Sites) -> list[Site]:
-    """Return the sites whose program accepts connections only from the front door's floating address."""
+    """Return the sites whose program accepts connections only from the reverse proxy's floating address."""
     return [site for site in sites.sites if find_required_source(inventory, site)]
 
 
@@ -61,7 +61,7 @@ def list_arrival_rules(address: IPAddress) -> tuple[str, ...]:
         f"http-request set-var(txn.until) str(until),map({KEY_FILE},0) if !at_sites_address or {HAS_KEY}",
         f"http-request set-var(txn.relayed) str(yes) if {{ ssl_c_used }} {{ ssl_fc_sni -m str {SERVER_NAME} }}",
         f"http-request set-var(txn.relayed) str(yes) if {HAS_KEY} {{ date,sub(txn.until) lt {CLOCK_DIFFERENCE_S} }}",
-        # An old door would let its visitor pass for the Pi.
+        # An old proxy would let its visitor pass for the Pi.
         f"http-request deny deny_status 503 if {HAS_KEY} !{IS_RELAYED} !{{ var(txn.site) -m str _probe }}",
         f"http-request set-src req.hdr({HEADER},2) if {IS_RELAYED}",
         f"http-request set-header X-Forwarded-Proto %[req.hdr({HEADER},3)] if {IS_RELAYED}",

@@ -6,7 +6,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.site_paths import EXACT
 from picluster.sites.acme.settings import Domain
 
-FRONT_DOOR = "front-door"
+REVERSE_PROXY = "front-door"
+"""The name of the service. Nodes and scripts know it."""
 """The name of the service."""
 UNIT = "haproxy.service"
 DROP_IN = f"/etc/systemd/system/{UNIT}.d/sites.conf"
@@ -14,12 +15,12 @@ HTTP_PORTS = (80, 443)
 OVERVIEW_PAGE = "sites.html"
 """The path at which the bare address lists the sites, also if a site has that address."""
 GUARDS_CONFIRMED = "/run/picluster/guards-confirmed"
-"""The file without which the front door does not start (`picluster.sites.missed_guards`)."""
+"""The file without which the reverse proxy does not start (`picluster.sites.missed_guards`)."""
 
 
 @frozen_dataclass
 class Site:
-    """A host name, optionally with a path, and the service or machine to which the front door forwards its requests."""
+    """A host name, optionally with a path, and the service or machine to which the reverse proxy forwards its requests."""
 
     name: str
     """The host name, such as `photos.home`."""
@@ -31,7 +32,7 @@ class Site:
     sticky: bool = False
     """Whether a client stays with the node that answered it first."""
     listen: int | None = None
-    """The front door's port for plain TCP. If None, the site answers by name over HTTP and HTTPS."""
+    """The reverse proxy's port for plain TCP. If None, the site answers by name over HTTP and HTTPS."""
     visitor_address: bool = False
     """Whether requests name the visitor. Home Assistant refuses that from a proxy that it does not know."""
     https: bool = False
@@ -47,7 +48,7 @@ class Site:
     https_only: bool = False
     """Whether a request by plain HTTP is redirected to HTTPS, before any password is asked for."""
     bare_address: str = ""
-    """The front door's address as the host of a URL, if the site also gets the requests for it. It then needs no DNS."""
+    """The reverse proxy's address as the host of a URL, if the site also gets the requests for it. It then needs no DNS."""
 
     @property
     def key(self) -> str:
@@ -94,7 +95,7 @@ class Sites:
 
     @property
     def bare_site(self) -> Site | None:
-        """The site that opens at the front door's address."""
+        """The site that opens at the reverse proxy's address."""
         return next((site for site in self.sites if site.bare_address), None)
 
     @property

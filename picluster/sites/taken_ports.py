@@ -1,7 +1,7 @@
-"""The front door leaves a node out while another program has its ports there, such as the proxy of Docker's apps.
+"""The reverse proxy leaves a node out while another program has its ports there, such as the proxy of Docker's apps.
 
 A stamp on the node says so. While it has a text, systemd does not start HAProxy, and the node reports that it cannot run the
-front door, so the sites' address stays away. Otherwise HAProxy would take the ports at a boot, before Docker has started;
+reverse proxy, so the sites' address stays away. Otherwise HAProxy would take the ports at a boot, before Docker has started;
 and Docker forwards a published port at all addresses of its machine, also at floating ones.
 """
 
@@ -22,14 +22,14 @@ from picluster.provision.restarts import ENABLED_STATES, MISSING_UNIT, RUNNING
 from picluster.services.install.desired_services import PART
 from picluster.services.install.service_resources import LIST, EverywhereUnit, get_installed_entries, unit_entry
 from picluster.sites.haproxy import list_bound_addresses
-from picluster.sites.settings import DROP_IN, FRONT_DOOR, GUARDS_CONFIRMED, HTTP_PORTS, UNIT, Sites
+from picluster.sites.settings import DROP_IN, GUARDS_CONFIRMED, HTTP_PORTS, REVERSE_PROXY, UNIT, Sites
 
-STAMP = ports_stamp_name(FRONT_DOOR)
+STAMP = ports_stamp_name(REVERSE_PROXY)
 ALL_ADDRESSES = ("0.0.0.0", "*", "[::]")  # noqa: S104  as ss writes them
 
 
-def list_door_ports(inventory: Inventory) -> tuple[str, ...]:
-    """Return the TCP ports of the front door: 80, 443 and each site's `listen`. Without sites there are none."""
+def list_proxy_ports(inventory: Inventory) -> tuple[str, ...]:
+    """Return the TCP ports of the reverse proxy: 80, 443 and each site's `listen`. Without sites there are none."""
     sites = inventory.setting(Sites)
     return tuple(map(str, (*HTTP_PORTS, *(site.listen for site in sites.sites if site.listen)))) if sites else ()
 
@@ -40,7 +40,7 @@ def find_rivals(listeners: Collection[ListenerFact], inventory: Inventory, units
     Listeners of the inventory's services and of `units` do not count, since `up` deals with them.
     """
     managed_units = {*units, *(service.unit for service in inventory.services)}
-    lacking_ports = set(list_door_ports(inventory)) - {listener.port for listener in listeners if listener.unit == UNIT}
+    lacking_ports = set(list_proxy_ports(inventory)) - {listener.port for listener in listeners if listener.unit == UNIT}
 
     def is_in_the_way(listener: ListenerFact) -> bool:
         """Return whether a listener's address overlaps with those at which HAProxy binds the same port."""
@@ -56,7 +56,7 @@ def find_rivals(listeners: Collection[ListenerFact], inventory: Inventory, units
 
 
 def describe_rivals(rivals: Iterable[ListenerFact]) -> str:
-    """Return which programs occupy the front door's ports, such as `nginx.service has ports 80 and 443`."""
+    """Return which programs occupy the reverse proxy's ports, such as `nginx.service has ports 80 and 443`."""
     ports: dict[str, dict[str, None]] = {}
     for rival in sorted(rivals, key=lambda rival: int(rival.port)):
         name = f"Docker's container {rival.container}" if rival.container else rival.unit or rival.program
@@ -65,43 +65,43 @@ def describe_rivals(rivals: Iterable[ListenerFact]) -> str:
 
 
 def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:
-    """Return advice on how to stop the programs or Docker containers that occupy the front door's ports."""
+    """Return advice on how to stop the programs or Docker containers that occupy the reverse proxy's ports."""
     names = " ".join(sorted({rival.container for rival in rivals if rival.container}))
     action = f"run docker update --restart=no {names} && docker stop {names} there" if names else "stop that program"
     return f"Once you no longer need it, {action}. Then run picluster up"
 
 
 def list_resources(context: NodeContext) -> Iterator[Resource]:
-    """Yield the resources that record whether the front door may start, if this node may run the front door."""
+    """Yield the resources that record whether the reverse proxy may start, if this node may run the reverse proxy."""
     if any(service.answers_at for service in list_planned_services(context.inventory, context.node)):
-        yield TakenPorts(list_door_ports(context.inventory), describe_rivals(_find_node_rivals(context)))
+        yield TakenPorts(list_proxy_ports(context.inventory), describe_rivals(_find_node_rivals(context)))
         yield ConfirmedGuards()
 
 
-def runs_front_door(context: NodeContext) -> bool:
-    has_door = any(service.answers_at for service in list_planned_services(context.inventory, context.node))
-    return has_door and not _find_node_rivals(context)
+def runs_reverse_proxy(context: NodeContext) -> bool:
+    has_proxy = any(service.answers_at for service in list_planned_services(context.inventory, context.node))
+    return has_proxy and not _find_node_rivals(context)
 
 
 def list_notes(context: NodeContext) -> Iterator[str]:
-    """Yield a note for the plan if the front door already leaves this node out, and its ports are still taken."""
+    """Yield a note for the plan if the reverse proxy already leaves this node out, and its ports are still taken."""
     if context.facts.stamps.get(STAMP) and (rivals := _find_node_rivals(context)):
         yield f"the reverse proxy skips it because {describe_rivals(rivals)}"
 
 
-def keep_door_stopped(context: NodeContext, handlers: Iterable[Resource]) -> Iterator[Resource]:
-    """Yield all handlers, with a `WaitingUnit` in place of the front door's if another program has its ports on this
+def keep_proxy_stopped(context: NodeContext, handlers: Iterable[Resource]) -> Iterator[Resource]:
+    """Yield all handlers, with a `WaitingUnit` in place of the reverse proxy's if another program has its ports on this
     node."""
     is_left_out = bool(_find_node_rivals(context))
     for handler in handlers:
-        if is_left_out and isinstance(handler, EverywhereUnit) and handler.service == FRONT_DOOR:
+        if is_left_out and isinstance(handler, EverywhereUnit) and handler.service == REVERSE_PROXY:
             yield WaitingUnit(**{field.name: getattr(handler, field.name) for field in fields(handler)})
         else:
             yield handler
 
 
 def _find_node_rivals(context: NodeContext) -> list[ListenerFact]:
-    """Return the listeners that occupy the front door's ports on this node; none if picluster's HAProxy listens there."""
+    """Return the listeners that occupy the reverse proxy's ports on this node; none if picluster's HAProxy listens there."""
     if any(listener.unit == UNIT for listener in context.facts.listeners) and unit_entry(UNIT) in get_installed_entries(
         context.facts
     ):
@@ -112,7 +112,7 @@ def _find_node_rivals(context: NodeContext) -> list[ListenerFact]:
 
 @frozen_dataclass
 class TakenPorts:
-    """A resource that keeps the stamp which says whether other programs have the front door's ports on a node."""
+    """A resource that keeps the stamp which says whether other programs have the reverse proxy's ports on a node."""
 
     ports: tuple[str, ...]
     conflict: str
@@ -120,7 +120,7 @@ class TakenPorts:
 
     @property
     def question(self) -> FactsQuery:
-        """The facts to gather from the node: its stamps, and the listeners at the front door's ports."""
+        """The facts to gather from the node: its stamps, and the listeners at the reverse proxy's ports."""
         return FactsQuery(stamps=(STAMP, LIST), ports=self.ports)
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
@@ -139,7 +139,7 @@ class TakenPorts:
 
 @frozen_dataclass
 class ConfirmedGuards:
-    """Lets a front door start that learns in this run to wait for current guards. Later the companion decides that."""
+    """Lets a reverse proxy start that learns in this run to wait for current guards. Later the companion decides that."""
 
     @property
     def question(self) -> FactsQuery:
@@ -154,7 +154,7 @@ class ConfirmedGuards:
 
 @frozen_dataclass
 class WaitingUnit(EverywhereUnit):
-    """A unit of the front door that is installed and enabled, so that it can start as soon as the ports are free."""
+    """A unit of the reverse proxy that is installed and enabled, so that it can start as soon as the ports are free."""
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield a change that leaves the unit enabled but stopped, or that settles a pending restart without starting
@@ -164,7 +164,7 @@ class WaitingUnit(EverywhereUnit):
         may_run = unit.enabled not in ENABLED_STATES or (self.name == UNIT and unit.active in RUNNING)
         pending_change = next(self._plan_changes_while_stopped(facts), None)
         if may_run or pending_change:
-            # A reload does nothing here, but with any other step an update would restart the front door on all nodes.
+            # A reload does nothing here, but with any other step an update would restart the reverse proxy on all nodes.
             step = (
                 steps.ChangeUnit(self.name, enabled=True, state="stopped")
                 if may_run

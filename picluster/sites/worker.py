@@ -1,5 +1,5 @@
-"""What the companion does for the front door: it tells each HAProxy whether the services of this node want requests, and the
-HAProxy of this node where the other nodes are. It tells the agent which sites are down."""
+"""What the companion does for the reverse proxy: it tells each HAProxy whether the services of this node want requests, and
+the HAProxy of this node where the other nodes are. It tells the agent which sites are down."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from picluster.sites.missed_guards import GuardWatch
 from picluster.sites.node_dns import answer_dns_query
 from picluster.sites.outages import SiteOutages
 from picluster.sites.readiness import LEAVING, READY, choose_agent_check_reply
-from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, Sites
+from picluster.sites.settings import GUARDS_CONFIRMED, REVERSE_PROXY, Sites
 
 STEADY_S = 60.0
 BACKENDS_S = 5.0
@@ -41,8 +41,8 @@ def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionP
         yield CompanionPart("sites", partial(answer_haproxy, place, agent))
         if called_services := add_called_ports(place.inventory, list_site_calls(place.inventory, sites, place.node)):
             yield CompanionPart("site ports", partial(check_called_ports, called_services, agent))
-        doors = (service for service in place.inventory.services if service.answers_at)
-        if any(place.node in place.inventory.candidates(door) for door in doors):
+        reverse_proxies = (service for service in place.inventory.services if service.answers_at)
+        if any(place.node in place.inventory.candidates(reverse_proxy) for reverse_proxy in reverse_proxies):
             yield CompanionPart("guards", partial(confirm_guards, place.node.name, agent))
             yield CompanionPart("backends", partial(report_down_sites, place, sites, agent))
 
@@ -69,7 +69,7 @@ def report_down_sites(place: NodeSettings, sites: Sites, agent: AgentClient) -> 
 
 
 def confirm_guards(node: str, agent: AgentClient, file: Path = Path(GUARDS_CONFIRMED)) -> None:
-    """Let the front door start when its guards are current, and stop it if the node returns with old ones."""
+    """Let the reverse proxy start when its guards are current, and stop it if the node returns with old ones."""
     watch = GuardWatch(node)
     has_to_stop = False
     while not agent.ended:
@@ -85,7 +85,7 @@ def confirm_guards(node: str, agent: AgentClient, file: Path = Path(GUARDS_CONFI
                 file.unlink(missing_ok=True)
             has_to_stop = (has_to_stop or was_confirmed) and not is_confirmed
             if has_to_stop:  # the agent refuses that in maintenance
-                agent.ask(RestartService(FRONT_DOOR, "it has missed an update of the sites"))
+                agent.ask(RestartService(REVERSE_PROXY, "it has missed an update of the sites"))
                 has_to_stop = False
         agent.wait(STEADY_S if is_steady else CACHE_S)  # the loss of the majority is an event
 

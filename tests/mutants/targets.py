@@ -168,7 +168,7 @@ TARGETS = {
         "sites/acme/rules sites/acme/daemon/renewer.py sites/readiness.py sites/system/front_door_drain.py "
         "services/install/draining.py sites/missed_guards.py sites/outages.py",
         "sites sites/acme",
-        "sites/test_front_door.py sites/test_proxying.py",
+        "sites/test_reverse_proxy.py sites/test_proxying.py",
     ),
     "trust": Target("provision/trust", "provision/trust", "provision/ssh/test_host_keys.py"),
     "vitals": Target("core/vitals", "core/vitals", "agent/system/sensors monitoring/doctor lights/commands"),

@@ -250,7 +250,7 @@ def test_a_drain_lasts_while_connections_are_open(script):
 @pytest.mark.parametrize(
     ("system", "agent", "pauses"), [("running", "active", 0), ("stopping", "inactive", 0), ("stopping", "deactivating", 200)]
 )
-def test_the_front_door_waits_for_the_agent_in_a_shutdown(script, monkeypatch, system, agent, pauses):
+def test_the_reverse_proxy_waits_for_the_agent_in_a_shutdown(script, monkeypatch, system, agent, pauses):
     monkeypatch.setenv("PATH", str(script.root / "opt/picluster/bin"))
     slept = []
     script.stand_in("systemctl", f'[ "$1" = show ] && echo ActiveState={agent} || echo {system}')

@@ -19,7 +19,7 @@ from picluster.sites.haproxy import NAMES_PORT
 from picluster.sites.system import haproxy_responder
 from picluster.sites.worker import PART
 from tests.patience import PATIENCE_S
-from tests.sites.door import INVENTORY, alone
+from tests.sites.reverse_proxy import INVENTORY, alone
 
 NODES = "[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n"
 PI1 = NodeView("pi1", Role.MEMBER, True, NodeState.READY)

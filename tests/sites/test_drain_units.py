@@ -13,7 +13,7 @@ from picluster.services.install.draining import drain_path, format_drain_unit, n
         ({"answers_at": "192.0.2.50"}, ["front_door_drain 192.0.2.50"]),
         ({"drained_ports": (80, 81)}, ["drain wiki 80 81"]),
     ],
-    ids=["no site", "the front door", "behind the front door"],
+    ids=["no site", "the reverse proxy", "behind the reverse proxy"],
 )
 def test_what_precedes_a_stop(role, steps):
     service = Service("wiki", "wiki.service", RunMode.EVERYWHERE, **role)

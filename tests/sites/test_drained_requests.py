@@ -42,7 +42,7 @@ listen stream
 """
 
 
-class Door:
+class ReverseProxy:
     def __init__(self, folder, stack):
         self.folder = folder
         self.clock = VirtualTime()
@@ -80,20 +80,20 @@ class Door:
 
 
 @pytest.fixture
-def door(monkeypatch):
+def reverse_proxy(monkeypatch):
     with tempfile.TemporaryDirectory(dir="/tmp") as folder, ExitStack() as stack:  # the path of a socket has to be short
-        door = Door(Path(folder), stack)
-        waiting = partial(wait_for_requests, pause=door.clock.sleep, now_s=door.clock.monotonic)
+        reverse_proxy = ReverseProxy(Path(folder), stack)
+        waiting = partial(wait_for_requests, pause=reverse_proxy.clock.sleep, now_s=reverse_proxy.clock.monotonic)
         monkeypatch.setattr(front_door_drain, "wait_for_requests", waiting)
-        monkeypatch.setattr(front_door_drain, "ignore_new_connections", door.close_for)
-        yield door
+        monkeypatch.setattr(front_door_drain, "ignore_new_connections", reverse_proxy.close_for)
+        yield reverse_proxy
 
 
 @pytest.fixture
-def running(door, monkeypatch):
+def running(reverse_proxy, monkeypatch):
     monkeypatch.setattr(front_door_drain, "RELOAD_S", PATIENCE_S)
-    door.start()
-    return door
+    reverse_proxy.start()
+    return reverse_proxy
 
 
 def read_to_end(client):
@@ -141,28 +141,31 @@ def test_a_drain_that_fails_or_is_for_another_pi_cuts_no_connection(running):
     assert client.recv(1) == b"!"
 
 
-def test_without_haproxy_nobody_is_kept_out(door, monkeypatch):
-    monkeypatch.setattr(front_door_drain, "time", door.clock)
-    door.drain()
-    assert (door.closed_until_s, door.clock.passed_s) == ({}, pytest.approx(2, abs=0.1))
+def test_without_haproxy_nobody_is_kept_out(reverse_proxy, monkeypatch):
+    monkeypatch.setattr(front_door_drain, "time", reverse_proxy.clock)
+    reverse_proxy.drain()
+    assert (reverse_proxy.closed_until_s, reverse_proxy.clock.passed_s) == ({}, pytest.approx(2, abs=0.1))
 
 
 @cases("reloads_s, ends_s, is_stopped", {"a slow reload": (1, 4, True), "a reload that fails": (inf, 2, False)})
-def test_a_worker_is_stopped_only_after_another_has_replaced_it(door, monkeypatch, reloads_s, ends_s, is_stopped):
+def test_a_worker_is_stopped_only_after_another_has_replaced_it(reverse_proxy, monkeypatch, reloads_s, ends_s, is_stopped):
     """A real master cannot be made slow. This one is silent at first, and never tells whether its worker is idle."""
 
     def answer(_socket, command):
-        if 0 < door.clock.passed_s < 0.5:
+        if 0 < reverse_proxy.clock.passed_s < 0.5:
             return ""
-        heading = "old workers" if door.clock.passed_s >= reloads_s else "workers"
+        heading = "old workers" if reverse_proxy.clock.passed_s >= reloads_s else "workers"
         return f"# {heading}\n{worker.pid} worker\n\n" if command == "show proc" else "Unknown command\n"
 
     def check_closed():
-        assert door.closed_until_s[HERE] > door.clock.passed_s + 4
+        assert reverse_proxy.closed_until_s[HERE] > reverse_proxy.clock.passed_s + 4
 
-    monkeypatch.setattr(front_door_drain, "time", door.clock)
+    monkeypatch.setattr(front_door_drain, "time", reverse_proxy.clock)
     monkeypatch.setattr(front_door_drain, "_send_command", answer)
-    door.clock.meanwhile = check_closed
+    reverse_proxy.clock.meanwhile = check_closed
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as worker:
-        door.drain()
-    assert (worker.returncode, door.clock.passed_s) == (-signal.SIGTERM * is_stopped, pytest.approx(ends_s, abs=0.2))
+        reverse_proxy.drain()
+    assert (worker.returncode, reverse_proxy.clock.passed_s) == (
+        -signal.SIGTERM * is_stopped,
+        pytest.approx(ends_s, abs=0.2),
+    )

@@ -1,4 +1,4 @@
-"""How long the front door waits for its requests before an address moves, in virtual time."""
+"""How long the reverse proxy waits for its requests before an address moves, in virtual time."""
 
 from math import inf
 

@@ -6,7 +6,7 @@ import bcrypt
 import pytest
 
 from picluster.inventory.site_users import LOCKED, find_hash_problem, format_userlist
-from tests.sites.door import Door, named_program, nodes, visit
+from tests.sites.reverse_proxy import ReverseProxy, named_program, nodes, visit
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "haproxy", "openssl")]
 
@@ -45,18 +45,25 @@ def hash_with_openssl(kind):
 
 
 @pytest.fixture
-def door(tmp_path):
+def reverse_proxy(tmp_path):
     bcrypt_hash = bcrypt.hashpw(ANNA.partition(":")[2].encode(), bcrypt.gensalt(4)).decode()
-    door = Door(tmp_path, SITES, {"bind :15433": "bind 127.0.0.1:15433"})
-    door.hashes = {kind: hash_with_openssl(kind) for kind in ("1", "5", "6", "apr1")}
-    door.hashes |= {f"2{kind}": f"$2{kind}" + bcrypt.hashpw(b"word", bcrypt.gensalt(4)).decode()[3:] for kind in "aby"}
-    (tmp_path / "users/family.cfg").write_text(format_userlist("family", {"anna": bcrypt_hash, **door.hashes}))
+    reverse_proxy = ReverseProxy(tmp_path, SITES, {"bind :15433": "bind 127.0.0.1:15433"})
+    reverse_proxy.hashes = {kind: hash_with_openssl(kind) for kind in ("1", "5", "6", "apr1")}
+    reverse_proxy.hashes |= {
+        f"2{kind}": f"$2{kind}" + bcrypt.hashpw(b"word", bcrypt.gensalt(4)).decode()[3:] for kind in "aby"
+    }
+    (tmp_path / "users/family.cfg").write_text(format_userlist("family", {"anna": bcrypt_hash, **reverse_proxy.hashes}))
     (tmp_path / "users/locked.cfg").write_text(format_userlist("locked", {"anna": LOCKED}))
-    with nodes(), named_program("127.0.0.60", 8001, "main"), named_program("127.0.0.60", 8002, "other"), door.open():
-        yield door
+    with (
+        nodes(),
+        named_program("127.0.0.60", 8001, "main"),
+        named_program("127.0.0.60", 8002, "other"),
+        reverse_proxy.open(),
+    ):
+        yield reverse_proxy
 
 
-def test_each_visitor_gets_what_the_longest_path_allows(door):
+def test_each_visitor_gets_what_the_longest_path_allows(reverse_proxy):
     visitors = ({}, {"login": "anna:wrong"}, {"login": ANNA}, {"source": FRIEND}, {"source": FRIEND, "login": ANNA})
     with_login = [401, 401, "main", 401, "main"]
     expected = {
@@ -80,27 +87,29 @@ def test_each_visitor_gets_what_the_longest_path_allows(door):
         ("open.home", "/Apiary"): ["main"] * 5,
         ("part.home", "/"): [404] * 5,
     }
-    assert {page: [visit(door.port, *page, **visitor) for visitor in visitors] for page in expected} == expected
+    assert {page: [visit(reverse_proxy.port, *page, **visitor) for visitor in visitors] for page in expected} == expected
     assert visit(15433, "any", source=FRIEND) == "main"
     with pytest.raises(ConnectionError):
         visit(15433, "any")
 
 
-def test_no_other_spelling_gets_past_a_guard(door):
+def test_no_other_spelling_gets_past_a_guard(reverse_proxy):
     for host in ("open.home", "one.home"):
-        assert [path for path in SPELLINGS if visit(door.port, host, path) not in (400, 401, 403)] == []
+        assert [path for path in SPELLINGS if visit(reverse_proxy.port, host, path) not in (400, 401, 403)] == []
     for host in ("login.home.", "login.home:", "login.home, open.home", "open.home, login.home"):
-        assert visit(door.port, host) in (400, 401, 404), host
-    assert visit(door.port, "open.home", "http://login.home/") in (400, 401)
-    assert visit(door.port, "login.home", headers=[("Host", "open.home")]) in (400, 401)
-    assert visit(door.port, "near.home", headers=[("X-Forwarded-For", FRIEND)]) == 403
-    assert visit(door.port, "open.home", headers=[("X-Original-URL", "/admin/")]) == "main"
+        assert visit(reverse_proxy.port, host) in (400, 401, 404), host
+    assert visit(reverse_proxy.port, "open.home", "http://login.home/") in (400, 401)
+    assert visit(reverse_proxy.port, "login.home", headers=[("Host", "open.home")]) in (400, 401)
+    assert visit(reverse_proxy.port, "near.home", headers=[("X-Forwarded-For", FRIEND)]) == 403
+    assert visit(reverse_proxy.port, "open.home", headers=[("X-Original-URL", "/admin/")]) == "main"
 
 
-def test_every_accepted_hash_works_and_a_missing_list_opens_nothing(door):
-    assert [user for user, password_hash in door.hashes.items() if find_hash_problem(password_hash)] == ["apr1"]
-    assert [user for user in door.hashes if visit(door.port, "login.home", login=f"{user}:word") != "main"] == ["apr1"]
-    (door.directory / "users/family.cfg").unlink()
+def test_every_accepted_hash_works_and_a_missing_list_opens_nothing(reverse_proxy):
+    assert [user for user, password_hash in reverse_proxy.hashes.items() if find_hash_problem(password_hash)] == ["apr1"]
+    assert [
+        user for user in reverse_proxy.hashes if visit(reverse_proxy.port, "login.home", login=f"{user}:word") != "main"
+    ] == ["apr1"]
+    (reverse_proxy.directory / "users/family.cfg").unlink()
     with pytest.raises(subprocess.CalledProcessError):
-        door.reload()
-    assert visit(door.port, "login.home") == 401
+        reverse_proxy.reload()
+    assert visit(reverse_proxy.port, "login.home") == 401

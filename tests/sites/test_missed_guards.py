@@ -1,22 +1,22 @@
-"""A front door that may have missed new guards serves no site."""
+"""A reverse proxy that may have missed new guards serves no site."""
 
 import pytest
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.snapshot import QuorumView
 from picluster.sites.missed_guards import AWAY_S, REPORTING_S, GuardWatch, judge_guards
-from picluster.sites.settings import FRONT_DOOR
+from picluster.sites.settings import REVERSE_PROXY
 from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, cluster, everywhere
 
 ALONE = QuorumView(NAMES, ("pi1",), 2)
 
 
-def doors(*reports, **fields):
-    return cluster(everywhere(*reports, name=FRONT_DOOR), **fields)
+def reverse_proxies(*reports, **fields):
+    return cluster(everywhere(*reports, name=REVERSE_PROXY), **fields)
 
 
-CURRENT = doors()
-OUTDATED = doors((RUNNING, Code.OUTDATED))
+CURRENT = reverse_proxies()
+OUTDATED = reverse_proxies((RUNNING, Code.OUTDATED))
 
 
 @pytest.mark.parametrize(
@@ -24,12 +24,12 @@ OUTDATED = doors((RUNNING, Code.OUTDATED))
     [
         (CURRENT, True),
         (OUTDATED, False),
-        (doors(quorum=ALONE), None),
-        (doors(None), None),
-        (doors(RUNNING, None), None),
-        (doors(RUNNING, (MISSING, Code.NO_EXECUTOR)), None),
-        (doors(RUNNING, None, pi2=SILENT), True),
-        (doors(RUNNING, None, pi2={"uptime_s": 9_000}), None),
+        (reverse_proxies(quorum=ALONE), None),
+        (reverse_proxies(None), None),
+        (reverse_proxies(RUNNING, None), None),
+        (reverse_proxies(RUNNING, (MISSING, Code.NO_EXECUTOR)), None),
+        (reverse_proxies(RUNNING, None, pi2=SILENT), True),
+        (reverse_proxies(RUNNING, None, pi2={"uptime_s": 9_000}), None),
     ],
 )
 def test_the_verdict_waits_for_a_majority_and_its_versions(snapshot, verdict):
@@ -37,13 +37,13 @@ def test_the_verdict_waits_for_a_majority_and_its_versions(snapshot, verdict):
 
 
 def test_a_node_that_never_reports_is_not_waited_for():
-    assert judge_guards(doors(RUNNING, None), "pi1", REPORTING_S)
+    assert judge_guards(reverse_proxies(RUNNING, None), "pi1", REPORTING_S)
 
 
 @pytest.mark.parametrize(("away_s", "goes_on"), [(AWAY_S - 1, True), (AWAY_S + 1, False)])
-def test_a_door_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, goes_on):
+def test_a_proxy_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, goes_on):
     watch = GuardWatch("pi1")
     assert watch.decide(1, OUTDATED, is_confirmed=True), "an up is under way"
-    assert watch.decide(2, doors(quorum=ALONE), is_confirmed=True)
+    assert watch.decide(2, reverse_proxies(quorum=ALONE), is_confirmed=True)
     assert watch.decide(2 + away_s, CURRENT, is_confirmed=True), "the others' reports are still the old ones"
     assert watch.decide(4 + away_s, OUTDATED, is_confirmed=True) is goes_on

@@ -23,9 +23,9 @@ from picluster.notifications.rules.outage_alerts import Outages
 from picluster.services.health.called_ports import add_called_ports
 from picluster.sites.backends import list_site_calls
 from picluster.sites.outages import SiteOutages
-from picluster.sites.settings import FRONT_DOOR, Sites
+from picluster.sites.settings import REVERSE_PROXY, Sites
 from picluster.sites.system.backend_probes import probe_backends
-from tests.sites.door import INVENTORY, NODES, Door, nodes
+from tests.sites.reverse_proxy import INVENTORY, NODES, ReverseProxy, nodes
 from tests.support.tables import cases
 
 PRINTER = '[sites."printer.home"]\nto = "127.0.0.30:9"\n'
@@ -36,7 +36,7 @@ RUNNING, STARTING, STOPPED, FAILED = map(ServiceState, ("running", "starting", "
 SILENT = {URL: False, "http://printer.home/": False, EVERY_SITE: True}
 
 
-def take(*down, holder="pi1", reporter="pi1", photos=RUNNING, reasons=(), door=RUNNING, stopped=False):
+def take(*down, holder="pi1", reporter="pi1", photos=RUNNING, reasons=(), reverse_proxy=RUNNING, stopped=False):
     """Return the snapshot of a cluster in which one node reports these sites as down."""
     reports = {}
     for name in NODES:
@@ -46,7 +46,7 @@ def take(*down, holder="pi1", reporter="pi1", photos=RUNNING, reasons=(), door=R
         own_reasons = tuple(map(make_site_reason, down)) * (name == reporter)
         own = (
             ServiceReport("photos", photos, reasons=reasons),
-            ServiceReport(FRONT_DOOR, door if name == holder else RUNNING, reasons=own_reasons),
+            ServiceReport(REVERSE_PROXY, reverse_proxy if name == holder else RUNNING, reasons=own_reasons),
         )
         reports[name] = PeerReport(beat, 0, False, 0, services=Services(own, (), (ServiceOrder("photos", 1, stopped),)))
     return take_snapshot(HOME, reports, 10**9, "")
@@ -69,8 +69,8 @@ def list_problem_alerts(snapshot):
     {
         "all units run": (take(), SILENT, {URL}),
         "the service has failed": (take(photos=FAILED), SILENT, {URL}),
-        "the proxy is silent": (take(door=STOPPED), {EVERY_SITE: False}, {EVERY_SITE}),
-        "the proxy starts": (take(door=STARTING), {EVERY_SITE: False}, set()),
+        "the proxy is silent": (take(reverse_proxy=STOPPED), {EVERY_SITE: False}, {EVERY_SITE}),
+        "the proxy starts": (take(reverse_proxy=STARTING), {EVERY_SITE: False}, set()),
         "only the printer is off": (take(), SILENT | {URL: True}, set()),
         "the proxy has not loaded the site yet": (take(), {EVERY_SITE: True}, set()),
         "the service starts": (take(photos=STARTING), SILENT, set()),
@@ -119,7 +119,7 @@ def test_the_owner_hears_of_it_and_of_its_whole_duration():
 
 
 def test_a_silent_proxy_takes_every_site_down():
-    snapshot = take(EVERY_SITE, door=STOPPED)
+    snapshot = take(EVERY_SITE, reverse_proxy=STOPPED)
     assert snapshot.health is Health.DOWN
     assert list_problem_alerts(snapshot) == [("service:front-door", "Every site is down")]
 
@@ -156,11 +156,13 @@ def test_a_service_without_a_port_is_tried_at_that_of_its_site():
 @pytest.mark.needs("root", "haproxy")
 def test_haproxy_tells_which_sites_have_a_backend(tmp_path):
     with nodes() as (pi1, pi2, pi3):
-        with Door(tmp_path, PRINTER).open() as door:
+        with ReverseProxy(tmp_path, PRINTER).open() as reverse_proxy:
             pi1.stop_pages()
             pi2.stop_pages()
-            door.until(lambda: probe_backends(HOME, SITES, door.port) == SILENT | {URL: True}, "one backend is enough")
+            reverse_proxy.until(
+                lambda: probe_backends(HOME, SITES, reverse_proxy.port) == SILENT | {URL: True}, "one backend is enough"
+            )
             pi3.word = "maint"
-            door.until(lambda: probe_backends(HOME, SITES, door.port) == SILENT, "the last one has left")
-            assert door.ask("photos.home")[0] == 503
-        assert probe_backends(HOME, SITES, door.port) == {EVERY_SITE: False}
+            reverse_proxy.until(lambda: probe_backends(HOME, SITES, reverse_proxy.port) == SILENT, "the last one has left")
+            assert reverse_proxy.ask("photos.home")[0] == 503
+        assert probe_backends(HOME, SITES, reverse_proxy.port) == {EVERY_SITE: False}

@@ -12,7 +12,7 @@ from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.sites.pihole_page import RULES
 from tests.needs import program
-from tests.sites.door import INVENTORY, NODES, Door, nodes
+from tests.sites.reverse_proxy import INVENTORY, NODES, ReverseProxy, nodes
 
 PIHOLE = """
 [services.pihole]
@@ -29,14 +29,17 @@ HOME = 'cluster.name = "home"\nnodes = { pi1 = {}, pi2 = {}, pi3 = {} }\n[addres
 @pytest.mark.slow
 @pytest.mark.needs("root", "haproxy")
 def test_every_request_for_the_page_goes_to_the_holder(tmp_path):
-    with nodes(), Door(tmp_path, PIHOLE + SITE, {"192.168.1.50:8000": f"{NODES['pi2']}:8000"}).open() as door:
+    with (
+        nodes(),
+        ReverseProxy(tmp_path, PIHOLE + SITE, {"192.168.1.50:8000": f"{NODES['pi2']}:8000"}).open() as reverse_proxy,
+    ):
         for name in ("hole.home", "pi.hole"):
-            assert {door.ask(name, "/admin/") for _ in range(9)} == {(200, "pi2 http")}
-            assert door.ask(name)[0] == 302
+            assert {reverse_proxy.ask(name, "/admin/") for _ in range(9)} == {(200, "pi2 http")}
+            assert reverse_proxy.ask(name)[0] == 302
 
 
 @pytest.mark.needs("root", "nft")
-def test_port_80_of_its_address_leads_to_the_page_until_the_front_door_has_it():
+def test_port_80_of_its_address_leads_to_the_page_until_the_reverse_proxy_has_it():
     with ExitStack() as stack:
         pi, client = (stack.enter_context(NetworkNamespace.create()) for _ in range(2))
         with Links(pi) as links:
@@ -64,7 +67,9 @@ def test_a_site_of_any_service_can_lead_to_the_holder():
     text = f"{INVENTORY}holder = true\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n"
     with pytest.raises(InventoryError, match="photos has no floating address"):
         load(text, "home.toml")
-    photos, door = load(text.replace("[services.photos]", '[services.photos]\naddress = "web"'), "home.toml").services
-    servers = [line.split()[2:] for line in door.made_files[0][1].splitlines() if line.startswith("    server ")]
+    photos, reverse_proxy = load(
+        text.replace("[services.photos]", '[services.photos]\naddress = "web"'), "home.toml"
+    ).services
+    servers = [line.split()[2:] for line in reverse_proxy.made_files[0][1].splitlines() if line.startswith("    server ")]
     assert servers == [["192.168.1.50:8000"]]
     assert not photos.drained_ports

@@ -77,7 +77,7 @@ def test_only_root_reads_the_hashes_and_a_first_login_closes_no_connection():
     assert apply_steps(before, with_login.steps).files["/etc/haproxy/users/family.cfg"].mode == 0o600
 
 
-def test_the_front_door_waits_while_a_container_has_its_ports():
+def test_the_reverse_proxy_waits_while_a_container_has_its_ports():
     traefik = tuple(ListenerFact("0.0.0.0", port, "docker-proxy", "docker.service", "traefik") for port in ("443", "80"))
     old_pi = replace(BOOKWORM, listeners=traefik, host_name="oldpi")
     first = planned(old_pi, photos=b"one")
@@ -109,22 +109,22 @@ def test_the_front_door_waits_while_a_container_has_its_ports():
         ({"haproxy": "127.0.0.1", "nginx": "[::]"}, ""),
     ],
 )
-def test_only_a_foreign_program_in_its_way_keeps_the_front_door_out(listeners, conflict):
+def test_only_a_foreign_program_in_its_way_keeps_the_reverse_proxy_out(listeners, conflict):
     facts = [ListenerFact(address, "80", name, f"{name}.service") for name, address in listeners.items()]
     assert describe_rivals(find_rivals(facts, load(CLUSTER + SITES, "home.toml"))) == conflict
 
 
-def test_a_taken_port_for_plain_tcp_keeps_out_only_a_front_door_that_does_not_serve_yet():
+def test_a_taken_port_for_plain_tcp_keeps_out_only_a_reverse_proxy_that_does_not_serve_yet():
     sites = f'{SITES}[sites."db.home"]\nto = "192.168.1.20:5432"\nlisten = 5432\n'
     database = ListenerFact("*", "5432", "postgres")
     fresh = replace(BOOKWORM, listeners=(database,))
     assert apply_steps(fresh, planned(fresh, sites).steps).stamps[STAMP] == "postgres has port 5432"
-    door = ListenerFact("*", "80", "haproxy", "haproxy.service")
-    serving = replace(apply_steps(BOOKWORM, planned(BOOKWORM).steps), listeners=(database, door))
+    reverse_proxy = ListenerFact("*", "80", "haproxy", "haproxy.service")
+    serving = replace(apply_steps(BOOKWORM, planned(BOOKWORM).steps), listeners=(database, reverse_proxy))
     assert states(planned(serving, sites))["haproxy.service"] == "reloaded"
 
 
-def test_the_front_door_is_announced_only_once():
+def test_the_reverse_proxy_is_announced_only_once():
     inventory = load(CLUSTER + SITES, "home.toml")
     assert "front-door" in find_new_apps(inventory, {"pi1": BOOKWORM})
     assert find_new_apps(inventory, {"pi1": apply_steps(BOOKWORM, planned(BOOKWORM).steps)}) == {}

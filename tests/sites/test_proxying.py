@@ -15,7 +15,7 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 import pytest
 
 from picluster.volumes.system.certificate import make_certificate
-from tests.sites.door import Door, nodes
+from tests.sites.reverse_proxy import ReverseProxy, nodes
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "haproxy")]
 
@@ -100,23 +100,27 @@ def opened(directory, faster=1):
     with nodes():
         secure = ThreadingHTTPServer((PROGRAM, 8002), Program)
         secure.socket = context.wrap_socket(secure.socket, server_side=True, do_handshake_on_connect=False)
-        door = Door(directory, SITES, {"bind :15432": "bind 127.0.0.1:15432"})
+        reverse_proxy = ReverseProxy(directory, SITES, {"bind :15432": "bind 127.0.0.1:15432"})
 
         def shortened(found):
             return f"timeout {found[1]} {max(3_000, int(found[2]) * UNITS_S[found[3]] * 1_000 // faster)}ms"
 
-        door.file.write_text(re.sub(r"timeout (client|server|tunnel) (\d+)([mhd])\b", shortened, door.file.read_text()))
+        reverse_proxy.file.write_text(
+            re.sub(r"timeout (client|server|tunnel) (\d+)([mhd])\b", shortened, reverse_proxy.file.read_text())
+        )
         with (
             serving(secure),
             serving(ThreadingHTTPServer((PROGRAM, 8001), Program)),
             serving(type("Database", (ThreadingTCPServer,), {"allow_reuse_address": True})((PROGRAM, 8003), Echo)),
-            door.open(),
+            reverse_proxy.open(),
         ):
-            yield door
+            yield reverse_proxy
 
 
-def asked(door, site, method="GET", body=None, **headers):
-    with closing(http.client.HTTPConnection("127.0.0.1", door.port, timeout=120, source_address=(VISITOR, 0))) as visit:
+def asked(reverse_proxy, site, method="GET", body=None, **headers):
+    with closing(
+        http.client.HTTPConnection("127.0.0.1", reverse_proxy.port, timeout=120, source_address=(VISITOR, 0))
+    ) as visit:
         visit.request(method, "/", body, {"Host": site, **headers})
         answer = visit.getresponse()
         assert answer.status == 200
@@ -125,9 +129,9 @@ def asked(door, site, method="GET", body=None, **headers):
 
 def test_a_program_learns_the_visitor_where_the_site_says_so_and_never_what_the_visitor_claims(tmp_path):
     def added(site):
-        return sorted(pair for pair in asked(door, site, **FORGED) if pair[0] not in ("host", "accept-encoding"))
+        return sorted(pair for pair in asked(reverse_proxy, site, **FORGED) if pair[0] not in ("host", "accept-encoding"))
 
-    with opened(tmp_path) as door:
+    with opened(tmp_path) as reverse_proxy:
         assert added("plain.home") == added("nas.home") == [["x-forwarded-proto", "http"]]
         assert added("told.home") == [
             ["x-forwarded-for", VISITOR],
@@ -146,14 +150,14 @@ def test_slow_answers_idle_websockets_and_idle_database_connections_pass(tmp_pat
         b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
     )
     with (
-        opened(tmp_path, faster=300) as door,
-        socket.create_connection(("127.0.0.1", door.port), 60) as websocket,
+        opened(tmp_path, faster=300) as reverse_proxy,
+        socket.create_connection(("127.0.0.1", reverse_proxy.port), 60) as websocket,
         socket.create_connection(("127.0.0.1", 15432), 60) as database,
         ThreadPoolExecutor() as visitors,
     ):
         websocket.sendall(upgrade)
         assert websocket.recv(1_024).startswith(b"HTTP/1.1 101 ")
-        slow = visitors.submit(asked, door, "plain.home", Takes="4")
+        slow = visitors.submit(asked, reverse_proxy, "plain.home", Takes="4")
         for idle_s in (0, 12.5):
             time.sleep(idle_s)
             for connection in (websocket, database):
@@ -165,12 +169,12 @@ def test_slow_answers_idle_websockets_and_idle_database_connections_pass(tmp_pat
 @pytest.mark.scenario
 def test_an_upload_of_five_gigabytes_arrives_whole(tmp_path):
     pieces = 5_000
-    with opened(tmp_path) as door:
+    with opened(tmp_path) as reverse_proxy:
         length = {"Content-Length": str(pieces * len(PIECE))}
-        assert asked(door, "plain.home", "PUT", (PIECE for _ in range(pieces)), **length) == pieces
+        assert asked(reverse_proxy, "plain.home", "PUT", (PIECE for _ in range(pieces)), **length) == pieces
 
 
 def test_the_timeouts_allow_slow_answers_and_idle_connections(tmp_path):
-    found = re.findall(r"timeout (server|tunnel) (\d+)([mhd])\b", Door(tmp_path, SITES).file.read_text())
+    found = re.findall(r"timeout (server|tunnel) (\d+)([mhd])\b", ReverseProxy(tmp_path, SITES).file.read_text())
     for kind, least_s in (("server", 20 * 60), ("tunnel", 65 * 60)):
         assert min(int(number) * UNITS_S[unit] for name, number, unit in found if name == kind) > least_s

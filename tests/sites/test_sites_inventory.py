@@ -42,14 +42,19 @@ def test_sites_become_one_service_on_every_candidate_of_the_free_address():
     assert inventory.setting(Sites) == Sites(
         "web", (photos, home, Site("nas.home", 5000, None, "192.168.1.20", listen=5000))
     )
-    door = inventory.services[-1]
-    assert (door.name, door.unit, door.run, door.address) == ("front-door", "haproxy.service", RunMode.EVERYWHERE, "web")
-    assert [name for _, name in door.certificates] == ["sites/photos.home.pem", "sites/ha.home.pem"]
+    reverse_proxy = inventory.services[-1]
+    assert (reverse_proxy.name, reverse_proxy.unit, reverse_proxy.run, reverse_proxy.address) == (
+        "front-door",
+        "haproxy.service",
+        RunMode.EVERYWHERE,
+        "web",
+    )
+    assert [name for _, name in reverse_proxy.certificates] == ["sites/photos.home.pem", "sites/ha.home.pem"]
     shown = {service.name: service.sites for service in inventory.services}
     assert shown == {"home": ("http://ha.home/",), "photos": ("http://photos.home/",), "front-door": ("nas.home:5000",)}
 
 
-def test_without_sites_there_is_no_door():
+def test_without_sites_there_is_no_proxy():
     inventory = load(STACK, "home.toml")
     assert inventory.setting(Sites) is None
     assert [service.name for service in inventory.services] == ["home", "photos"]

@@ -205,19 +205,19 @@ class ServiceLeases:
             self._executor.ask(request)
 
     def start_draining(self, address: str) -> bool:
-        """Ask the executor to let the front door finish its open requests at the address; `take_drained_addresses` reports
-        the end.
+        """Ask the executor to let the reverse proxy finish its open requests at the address; `take_drained_addresses`
+        reports the end.
 
-        Returns False if the address has no front door here, or no executor listens.
+        Returns False if the address has no reverse proxy here, or no executor listens.
         """
-        front_door = next(
+        reverse_proxy = next(
             (service for service in self._catalog.local_services if service.answers_at and service.address == address), None
         )
-        if front_door is None:
+        if reverse_proxy is None:
             return False
         number = self._draining.get(address, 0) + 1
         self._draining[address] = number
-        return self._executor.ask(Drain(address, number, drain_unit(front_door.name)))
+        return self._executor.ask(Drain(address, number, drain_unit(reverse_proxy.name)))
 
     def confirm_drain(self, answer: Drained) -> None:
         if self._draining.get(answer.address) == answer.number:

@@ -85,8 +85,10 @@ def take_snapshot(
     nodes = tuple(builder.build_node_view(node) for node in inventory.nodes)
     addresses = tuple(builder.build_address_view(floating) for floating in inventory.configuration.addresses)
     services = tuple(builder.build_service_view(service) for service in inventory.services)
-    for door in (service for service in inventory.services if service.answers_at):
-        services = mark_down_sites(services, door.name, next((one for one in addresses if one.name == door.address), None))
+    for reverse_proxy in (service for service in inventory.services if service.answers_at):
+        services = mark_down_sites(
+            services, reverse_proxy.name, next((one for one in addresses if one.name == reverse_proxy.address), None)
+        )
     return ClusterSnapshot(
         cluster=inventory.cluster,
         clock=clock,
@@ -478,7 +480,7 @@ class _SnapshotBuilder:
     def _could_run(self, node: str, service: Service) -> bool:
         """Return whether the node could run the service and all that move with it: it reports none of them as missing.
 
-        Any other node takes no part in their trials, so its version says nothing. A front door may be missing only
+        Any other node takes no part in their trials, so its version says nothing. A reverse proxy may be missing only
         because it waits for this comparison.
         """
         if service.answers_at:

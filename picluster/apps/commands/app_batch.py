@@ -62,7 +62,7 @@ class _Entry:
     volume_section: str
     """The section that stands in for it, where only its volume is needed."""
     is_for_all: bool
-    """Whether it has brought the front door."""
+    """Whether it has brought the reverse proxy."""
 
 
 class AppBatch:

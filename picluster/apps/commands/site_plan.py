@@ -31,7 +31,7 @@ from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import locate_secrets
 
-FRONT_DOOR_ADDRESS_NAME = "web"
+REVERSE_PROXY_ADDRESS_NAME = "web"
 HOME_ASSISTANT_ADVICE = "Home Assistant returns 400 until you add the Pis to its trusted_proxies. See picluster docs sites"
 UNGUARDED = (("users", EVERYONE), ("allow", [EVERYONE]))
 Keys = dict[str, Any]
@@ -52,7 +52,7 @@ class SitePlan:
     sections: str = ""
     decisions: list[RouteDecision] = field(default_factory=list)
     taken_addresses: frozenset[str] = frozenset()
-    """Floating addresses that `text` lacks, and that the front door may not get."""
+    """Floating addresses that `text` lacks, and that the reverse proxy may not get."""
 
     def add_sites(self, new_sites: Sequence[tuple[Route, Keys]]) -> None:
         """Plan a site for each route, or record why it gets none. Its keys say where it leads: `service` and `port`, or
@@ -234,7 +234,7 @@ class SitePlan:
 
     def _insert_sites(self, sites: Mapping[str, Keys]) -> str:
         """Put the sites into the planned inventory text and return "", or return why the inventory would be invalid. Sites
-        with the same keys are replaced, and the front door's sections are added if needed.
+        with the same keys are replaced, and the reverse proxy's sections are added if needed.
 
         `text` and `sections` change only on success.
         """
@@ -243,21 +243,22 @@ class SitePlan:
             editor.remove_path(("sites", key))
         sections = "".join(write_section(("sites", key), sites[key]) for key in sorted(sites))
         problems = []
-        for door_sections in self._propose_front_door_sections():
+        for proxy_sections in self._propose_reverse_proxy_sections():
             try:
-                self.text = append_checked_sections(editor.text, str(self.path), door_sections + sections)
+                self.text = append_checked_sections(editor.text, str(self.path), proxy_sections + sections)
             except InventoryError as error:
                 problems.append(error.mistakes[0])
                 continue
-            self.sections += door_sections + sections
+            self.sections += proxy_sections + sections
             return ""
         return f"the inventory would have an error at {problems[0].key}: {problems[0].wrong}. {problems[0].mend}"
 
-    def _propose_front_door_sections(self) -> Iterator[str]:
-        """Yield the TOML texts to try along with new sites: first none, then, for the first site, a front door address."""
+    def _propose_reverse_proxy_sections(self) -> Iterator[str]:
+        """Yield the TOML texts to try along with new sites: first none, then, for the first site, a reverse proxy
+        address."""
         yield ""
         inventory = load(self.text, str(self.path))
-        name = "sites" if inventory.configuration.find_address(FRONT_DOOR_ADDRESS_NAME) else FRONT_DOOR_ADDRESS_NAME
+        name = "sites" if inventory.configuration.find_address(REVERSE_PROXY_ADDRESS_NAME) else REVERSE_PROXY_ADDRESS_NAME
         if not self._read_sites() and (address := find_free_floating_address(inventory, self.taken_addresses)):
             yield write_section(("addresses", name), {"address": address}) + write_section(("sites",), {"address": name})
 

@@ -15,7 +15,7 @@ from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.ports import describe_port_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
-from picluster.apps.compose.site_ports import find_home_network, find_subnet, select_door_ports
+from picluster.apps.compose.site_ports import find_home_network, find_subnet, select_proxy_ports
 from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.folder_keys import (
@@ -411,7 +411,7 @@ def _build_service_specs(
 ) -> Iterator[ServiceSpec]:
     """Yield the final specification of each service of the app, with its mounts in the app's volume.
 
-    `sites` has the service name and port that each site leads to, which decide the ports opened for the front door.
+    `sites` has the service name and port that each site leads to, which decide the ports opened for the reverse proxy.
     """
     places = draft.folders.places
     for part, service in zip(draft.imported.names, draft.imported.services, strict=True):
@@ -424,7 +424,7 @@ def _build_service_specs(
             app=draft.name,
             mounts=(*mounts, *list_log_folders(service, mounts)),
             seeds=tuple(_find_seeds(draft, service, all_folders)),
-            door_ports=_find_door_ports(draft, part, service, sites) if draft.target.own_ports else (),
+            door_ports=_find_proxy_ports(draft, part, service, sites) if draft.target.own_ports else (),
             priority=draft.table.read_integer("priority", 0, 100, 0) if "priority" in draft.keys else None,
             is_held="from" in draft.keys,
             is_rehearsed=None if draft.table.read_flag("rehearse", default=True) else False,
@@ -466,8 +466,8 @@ def _list_possible_nodes(
     return nodes
 
 
-def _find_door_ports(draft: _Draft, part: str, service: ServiceDraft, sites: Sequence[tuple[str, int]]) -> tuple[int, ...]:
-    """Return the container's unpublished ports that sites lead to, which have to be opened for the front door.
+def _find_proxy_ports(draft: _Draft, part: str, service: ServiceDraft, sites: Sequence[tuple[str, int]]) -> tuple[int, ...]:
+    """Return the container's unpublished ports that sites lead to, which have to be opened for the reverse proxy.
 
     A site names a container; or the app, if that has only one container, or one with the app's name. `part` is the
     container's name in the Compose file.
@@ -477,7 +477,7 @@ def _find_door_ports(draft: _Draft, part: str, service: ServiceDraft, sites: Seq
     if len(services) == 1 or service.name == draft.name:
         published = {port for other in services for port in other.published.values()}
         site_ports += [port for name, port in sites if name == draft.name and port not in published]
-    return (*select_door_ports(service, site_ports), *sorted(service.private_ports))
+    return (*select_proxy_ports(service, site_ports), *sorted(service.private_ports))
 
 
 def _read_service_overrides(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:

@@ -100,7 +100,8 @@ class ConversionTarget:
     """The addresses of the containers of other files, by Docker's name of a network, and their host name in it. A
     network without a name stands for any that the file declares."""
     site_ports: Collection[tuple[str, int]] = ()
-    """The keys `service` and `port` of its sites. The front door runs on other nodes too, so the loopback is not enough."""
+    """The keys `service` and `port` of its sites. The reverse proxy runs on other nodes too, so the loopback is not
+    enough."""
     images: Mapping[str, str] = field(default_factory=dict)
     """The list of images, with what they declare."""
     part_images: Mapping[str, str] = field(default_factory=dict)

@@ -67,8 +67,8 @@ def find_home_network(section: object, floating_address: str) -> IPv4Network | N
     return None
 
 
-def select_door_ports(draft: ServiceDraft, site_ports: Sequence[int]) -> Iterator[int]:
-    """Yield the `site_ports` that have to be opened for the front door, since the container publishes them under no
+def select_proxy_ports(draft: ServiceDraft, site_ports: Sequence[int]) -> Iterator[int]:
+    """Yield the `site_ports` that have to be opened for the reverse proxy, since the container publishes them under no
     number."""
     numbers = {number for port in draft.ports if port.protocol == "tcp" for number in (port.number, port.inside)}
     if not draft.host_network and not draft.network.owner and not draft.oneshot:

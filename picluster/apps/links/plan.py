@@ -98,7 +98,7 @@ def _append_to_app_lists(editor: TomlEditor, additions: Mapping[tuple[str, str],
 
 
 def _find_sites_address(inventory: Inventory) -> str:
-    """Return the IP address of the front door, the only service that has `answers_at`; or "" if there is none."""
+    """Return the IP address of the reverse proxy, the only service that has `answers_at`; or "" if there is none."""
     return next((service.answers_at for service in inventory.services if service.answers_at), "")
 
 

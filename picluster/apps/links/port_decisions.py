@@ -38,7 +38,7 @@ def find_new_port_number(container: PlacedContainer, port: Port) -> int:
 def list_port_decisions(container: PlacedContainer, old_address: str, sites_address: str) -> Iterator[LinkDecision]:
     """Yield for each port or port range of the container whether it moves, stays, opens to the house or closes.
 
-    `sites_address` is the address of the front door, or empty if there are no sites. `old_address` is that of the Docker
+    `sites_address` is the address of the reverse proxy, or empty if there are no sites. `old_address` is that of the Docker
     host, at which the ports are reached before the move.
     """
     apps = (container.app,)
@@ -95,7 +95,7 @@ def list_port_decisions(container: PlacedContainer, old_address: str, sites_addr
 
 
 def _stays_private(container: PlacedContainer, port: Port) -> bool:
-    """Tell whether a port that Docker has bound to one address is open to containers or to the front door only."""
+    """Tell whether a port that Docker has bound to one address is open to containers or to the reverse proxy only."""
     new = container.service.container if container.service else None
     if new is None or not port.at:
         return False

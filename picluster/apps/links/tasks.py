@@ -95,10 +95,10 @@ def list_dns_files(inventory: Inventory, old: str, files: Sequence[OwnFile]) -> 
 
 def _describe_changes(inventory: Inventory, old: str, files: Sequence[OwnFile]) -> Iterator[str]:
     passed = [ports for ports in list_passed_ports(inventory) if ports.old_address == old and not ports.is_awaited]
-    doors = [service.answers_at for service in inventory.services if service.answers_at]
+    reverse_proxies = [service.answers_at for service in inventory.services if service.answers_at]
     has_sites = any(service.sites and get_links(service).old_address == old for service in inventory.services)
     proxies = [ports.new_address for ports in passed if any(number in ports.numbers for number in WEB_PORTS)]
-    web = "".join((doors if has_sites else proxies)[:1])
+    web = "".join((reverse_proxies if has_sites else proxies)[:1])
     for server in dict.fromkeys(ports.new_address for ports in passed if DNS_PORT in ports.numbers):
         yield f"    with {server} as the DNS server in your router"
     if web:

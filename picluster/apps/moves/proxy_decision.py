@@ -36,7 +36,7 @@ def publishes_web_ports(container: OldContainer) -> bool:
 
 
 def find_sites_address(inventory: Inventory) -> str:
-    """Return the IP address at which the front door serves the sites, or an empty string if there is none."""
+    """Return the IP address at which the cluster's reverse proxy serves the sites, or an empty string if there is none."""
     return next((service.answers_at for service in inventory.services if service.answers_at), "")
 
 
@@ -47,8 +47,8 @@ class ProxyDecision:
     inventory: Inventory
     machine: str
     address: str
-    has_door: bool
-    """Whether the machine is a Pi on which the front door should run."""
+    runs_haproxy: bool
+    """Whether the machine is a Pi on which the cluster's reverse proxy should run."""
     projects: Sequence[OldProject]
     routes: Sequence[Route]
     moving: Mapping[str, str]
@@ -71,8 +71,9 @@ class ProxyDecision:
 
     @property
     def frees_ports(self) -> bool:
-        """Whether the front door gets ports 80 and 443 of the machine once the apps have stopped under Docker."""
-        return self.has_door and (not self.find_reason_to_stay() if self.proxies else self.has_app_at_web_ports)
+        """Whether the cluster's reverse proxy gets ports 80 and 443 of the machine once the apps have stopped under
+        Docker."""
+        return self.runs_haproxy and (not self.find_reason_to_stay() if self.proxies else self.has_app_at_web_ports)
 
     @property
     def needs_ports(self) -> bool:
@@ -112,14 +113,14 @@ class ProxyDecision:
                 f"{self._address_text}"
             )
         elif keys := [site.key for site in self._list_sites_of(self.moving.values())]:
-            reason = f" because {self.find_reason_to_stay()}" if self.has_door else ""
+            reason = f" because {self.find_reason_to_stay()}" if self.runs_haproxy else ""
             yield f"! {self.proxy_names} keeps its ports on {self.machine}{reason}"
             yield self._advise_on_dns(keys)
 
     def describe_export(self, *, has_returned: bool) -> Iterator[str]:
         """Yield a line for each site of the exported apps, which says whether Docker's proxy serves it now or it is dead.
 
-        `has_returned` tells whether the proxy has just got its ports back from the front door.
+        `has_returned` tells whether the proxy has just got its ports back from the cluster's reverse proxy.
         """
         is_serving = has_returned or any(proxy.is_running for proxy in self.proxies)
         routed_keys = {
@@ -145,9 +146,9 @@ class ProxyDecision:
             yield from self._advise_on_other_sites()
 
     def describe_return(self) -> Iterator[str]:
-        """Yield lines that announce that an export gives ports 80 and 443 back from the front door to Docker, if it
-        does."""
-        if self.has_door and self.needs_ports and not any(proxy.is_running for proxy in self.proxies):
+        """Yield lines that announce that an export gives ports 80 and 443 back from the cluster's reverse proxy to Docker,
+        if it does."""
+        if self.runs_haproxy and self.needs_ports and not any(proxy.is_running for proxy in self.proxies):
             yield f"{self.proxy_names or 'Docker'} gets ports 80 and 443 of {self.machine} back from the reverse proxy."
             yield from self._advise_on_other_sites()
 
@@ -169,7 +170,7 @@ class ProxyDecision:
         return self.address or f"the address of {self.machine}"
 
     def _advise_on_dns(self, site_keys: Sequence[str]) -> str:
-        """Return the warning that these sites will answer at the front door's address, so the home's DNS has to change.
+        """Return the warning that these sites will answer at the cluster's address, so the home's DNS has to change.
 
         `site_keys` are the sites' names, as the warning lists them.
         """

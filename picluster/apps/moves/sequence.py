@@ -69,7 +69,7 @@ class Proxy(Protocol):
     """The old machine's proxy. Both steps can be repeated."""
 
     def retire(self) -> object:
-        """Stop Docker's reverse proxy if no route needs it any more, and give its ports to the front door."""
+        """Stop Docker's reverse proxy if no route needs it any more, and give its ports to the cluster's reverse proxy."""
 
     def bring_back(self) -> object:
         """Give ports 80 and 443 back to Docker and restart its reverse proxy, if the apps need that."""

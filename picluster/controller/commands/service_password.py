@@ -14,7 +14,7 @@ from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import Secrets, locate_secrets
 from picluster.services.install.service_files import read_available_service_files
 from picluster.sites.commands.site_users import store_site_password
-from picluster.sites.settings import FRONT_DOOR
+from picluster.sites.settings import REVERSE_PROXY
 
 
 class PasswordOptions(InventoryOption):
@@ -36,7 +36,7 @@ def run(options: PasswordOptions) -> int:
     inventory = read_inventory(path)
     if "@" in options.service:
         file = store_site_password(path, options.service, asks=not options.yes)
-        changed = [name for service in inventory.services if service.name == FRONT_DOOR for _, name in service.secrets]
+        changed = [name for service in inventory.services if service.name == REVERSE_PROXY for _, name in service.secrets]
         section = "sites"
     else:
         before = read_available_service_files(inventory, path, Secrets(locate_secrets(path))).secrets

@@ -74,8 +74,8 @@ from picluster.volumes.commands.disk_erasure import DiskErasureConsent
 
 ASK_S = 60.0
 REACH_S = 8.0
-"""How long a floating address may take to answer. A front door that has just stopped keeps new connections waiting for 4 s,
-and TCP may not try again before the seventh second."""
+"""How long a floating address may take to answer. A reverse proxy that has just stopped keeps new connections waiting for 4
+s, and TCP may not try again before the seventh second."""
 MAX_PLANNING_ATTEMPTS = 5
 """How often the inventory may change during one run."""
 

@@ -76,7 +76,7 @@ def list_desired_resources(
         *firewall.list_activation(),
         *agent.resources(context),
         *old_addresses.list_own_address_resources(context),
-        *taken_ports.keep_door_stopped(context, desired_services.list_service_handlers(context)),
+        *taken_ports.keep_proxy_stopped(context, desired_services.list_service_handlers(context)),
         *_list_sshd_resources(context),
         *_list_cloud_init_resources(context),
     ]

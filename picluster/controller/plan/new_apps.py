@@ -30,7 +30,7 @@ def find_new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str,
     new_names = {service.name for service in inventory.services}.difference(
         *(_read_service_names(text or b"") for text in {*installed})
     )
-    # The front door has no section in an inventory.
+    # The reverse proxy has no section in an inventory.
     versioned = {name for name in new_names for node_facts in facts.values() if node_facts.stamps.get(stamp_name(name))}
     new_names -= {service.name for service in inventory.services if service.answers_at and service.name in versioned}
     apps: dict[str, list[Service]] = {}

@@ -6,8 +6,8 @@ from picluster.provision.node_context import NodeContext, list_planned_services
 from picluster.services.firewall.containers import list_container_rules
 from picluster.services.firewall.service_files import list_service_file_rules
 from picluster.services.links.packet_rules import list_link_rules
-from picluster.services.old_addresses.packet_rules import list_front_door_rules, list_old_address_rules
-from picluster.sites.taken_ports import runs_front_door
+from picluster.services.old_addresses.packet_rules import list_old_address_rules, list_reverse_proxy_rules
+from picluster.sites.taken_ports import runs_reverse_proxy
 from picluster.sites.vpn.packet_rules import list_vpn_rules
 
 
@@ -20,7 +20,7 @@ def derive_packet_rules(context: NodeContext) -> str:
         *list_container_rules(services),
         *list_link_rules(inventory, services),
         *list_old_address_rules(inventory, context.node),
-        *(list_front_door_rules(inventory, context.node) if runs_front_door(context) else ()),
+        *(list_reverse_proxy_rules(inventory, context.node) if runs_reverse_proxy(context) else ()),
         *list_vpn_rules(inventory, services, files),
         *list_service_file_rules(services, files),
     )

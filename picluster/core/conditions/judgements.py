@@ -103,7 +103,7 @@ REASONS = {
     Code.NOT_CHECKED: _WARNING,
     Code.PORT_SILENT: Judgement(WARNING, UNHEALTHY),
     Code.SHARE_SILENT: Judgement(WARNING, UNHEALTHY),
-    Code.SITE_DOWN: _REMARK,  # the front door only reports it, and the service behind the site has the condition
+    Code.SITE_DOWN: _REMARK,  # the reverse proxy only reports it, and the service behind the site has the condition
     Code.USES_DEVICE: _REMARK,
     Code.ONE_COPY: Judgement(WARNING, UNSETTLED),
     Code.COPY_UNDER_WAY: Judgement(WARNING, UNSETTLED),

@@ -182,12 +182,12 @@ def _check_sites(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
     """Yield a condition if a site of the service is down. If the service is down too, that explains it."""
     if not service.down_sites:
         return
-    door = next(
+    reverse_proxy = next(
         (view for view in snapshot.services if any(node.find_reason(Code.SITE_DOWN) for node in view.nodes)), service
     )
-    floating = snapshot.find_address(door.address)
+    floating = snapshot.find_address(reverse_proxy.address)
     holder = (floating.holder if floating else None) or "its Pi"
-    own_report = door.report_of(holder)
+    own_report = reverse_proxy.report_of(holder)
     failure = find_service_failure(service, snapshot)
     if EVERY_SITE in service.down_sites:
         text = f"Every site is down: the reverse proxy on {holder} does not answer"

@@ -1,4 +1,4 @@
-"""How the node that holds the sites' address reports the sites that are down: as reasons of its front door."""
+"""How the node that holds the sites' address reports the sites that are down: as reasons of its reverse proxy."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from picluster.core.frozen import replace
 from picluster.core.model.snapshot import FloatingView, ServiceView
 
 EVERY_SITE = "every site"
-"""Stands in place of a URL if the front door itself does not answer."""
+"""Stands in place of a URL if the reverse proxy itself does not answer."""
 
 
 def make_site_reason(url: str) -> Reason:
@@ -23,14 +23,14 @@ def list_reported_sites(services: Iterable[ServiceView], node: str | None) -> se
 
 
 def mark_down_sites(
-    services: Sequence[ServiceView], door_name: str, floating: FloatingView | None
+    services: Sequence[ServiceView], proxy_name: str, floating: FloatingView | None
 ) -> tuple[ServiceView, ...]:
-    """Return the services with their `down_sites`. Only the holder's report counts, since clients reach no other door."""
-    door = [view for view in services if view.name == door_name]
-    reported = list_reported_sites(door, floating.holder if floating else None)
+    """Return the services with their `down_sites`. Only the holder's report counts, since clients reach no other proxy."""
+    reverse_proxy = [view for view in services if view.name == proxy_name]
+    reported = list_reported_sites(reverse_proxy, floating.holder if floating else None)
     marked = []
     for view in services:
-        urls = (EVERY_SITE,) if view.name == door_name else view.sites
+        urls = (EVERY_SITE,) if view.name == proxy_name else view.sites
         down_sites = () if view.stopped else tuple(url for url in urls if url in reported)
         marked.append(replace(view, down_sites=down_sites) if down_sites else view)
     return tuple(marked)

@@ -371,9 +371,9 @@ class Container:
 
     network: Network = Network()
     door_ports: tuple[int, ...] = ()
-    """The numbers of those of its service's ports that only the front door may reach."""
+    """The numbers of those of its service's ports that only the reverse proxy may reach."""
     door: str = ""
-    """The front door's IP address, if it has any such port."""
+    """The reverse proxy's IP address, if it has any such port."""
 
     is_privileged: bool = False
     added_capabilities: tuple[str, ...] = ()

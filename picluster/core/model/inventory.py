@@ -82,7 +82,7 @@ class FloatingAddress:
     was: str = ""
     """The node whose own address this was. It still gets the ports that no app or site has taken."""
     leads_to_sites: bool = False
-    """Whether its ports 80 and 443 are forwarded to the front door."""
+    """Whether its ports 80 and 443 are forwarded to the reverse proxy."""
 
     @cached_property
     def candidate_names(self) -> tuple[str, ...]:

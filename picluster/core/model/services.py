@@ -81,11 +81,11 @@ class Service:
     drained_ports: tuple[int, ...] = ()
     """Ports to which HAProxy sends requests; these end before the service stops."""
     answers_at: str = ""
-    """The IP address at which it answers for all sites of the house: only the front door has one."""
+    """The IP address at which it answers for all sites of the house: only the reverse proxy has one."""
     guarded_ports: tuple[int, ...] = field(default=(), kw_only=True)
     """The ports at `answers_at` at which a site admits only certain addresses."""
     sites: tuple[str, ...] = ()
-    """Where the front door answers for it: `http://photos.home/`, `database.home:5432`."""
+    """Where the reverse proxy answers for it: `http://photos.home/`, `database.home:5432`."""
     after: tuple[str, ...] = ()
     """Services that start before this one, and stop after it."""
     devices: tuple[str, ...] = ()
@@ -164,7 +164,7 @@ class Service:
 
     @property
     def open_tcp_ports(self) -> tuple[int, ...]:
-        """The TCP ports that the inventory names, without those that only the front door may reach."""
+        """The TCP ports that the inventory names, without those that only the reverse proxy may reach."""
         closed_ports = self.container.door_ports if self.container else ()
         return tuple(port.number for port in self.ports if port.protocol == "tcp" and port.number not in closed_ports)
 

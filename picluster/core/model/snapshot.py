@@ -262,7 +262,7 @@ class ServiceView:
     stopped: bool = False
     """Whether it may run nowhere, because a user has stopped it or because of its `absence`."""
     sites: tuple[str, ...] = ()
-    """Where the front door answers for it, such as `http://photos.home/`."""
+    """Where the reverse proxy answers for it, such as `http://photos.home/`."""
     data: DataView | None = None
     """The state of the service's volumes, or None if it has none."""
     link: str = ""

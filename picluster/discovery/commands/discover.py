@@ -121,7 +121,7 @@ def evaluate_scan(scan: RawScan, inventory: Inventory | None, path: Path | None)
     return replace(
         scan_result,
         others=other_names,
-        hindrances=(*scan.failure, *diagnose_mdns(scan.ears, hosts, scan.open_doors, NAME)),
+        hindrances=(*scan.failure, *diagnose_mdns(scan.ears, hosts, scan.ssh_addresses, NAME)),
         offers=find_missing_board_settings(machines, inventory) if inventory is not None else (),
     )
 

@@ -28,7 +28,7 @@ class RawScan:
     hosts: tuple[Host, ...]
     ears: tuple[MdnsReception, ...]
     """The result of the check whether mDNS is received, for each interface."""
-    open_doors: frozenset[str]
+    ssh_addresses: frozenset[str]
     """Addresses of silent Pis that take SSH."""
     failure: tuple[str, ...] = ()
     """Why mDNS does not work on this machine; empty where it does."""

@@ -95,7 +95,7 @@ def choose_inventory(named_path: Path | None, nodes: Sequence[str]) -> Path | No
 def scan_network() -> Network:
     """Scan the local network for a few seconds, and return the machines that were found and the state of mDNS."""
     scan = NetworkScan(LISTENING_S).scan()
-    return Network(scan.hosts, scan.ears, scan.open_doors, scan.failure)
+    return Network(scan.hosts, scan.ears, scan.ssh_addresses, scan.failure)
 
 
 def colour_heading(verdict: Verdict, heading: str) -> str:

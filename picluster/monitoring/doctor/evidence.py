@@ -198,7 +198,7 @@ class Network:
 
     hosts: tuple[Host, ...] = ()
     ears: tuple[MdnsReception, ...] = ()
-    open_doors: frozenset[str] = frozenset()
+    ssh_addresses: frozenset[str] = frozenset()
     """The addresses of Pis that accept SSH but do not announce themselves by mDNS."""
     failure: tuple[str, ...] = ()
     """Why mDNS does not work on this machine; empty where it does."""

@@ -29,7 +29,7 @@ from picluster.provision.node_context import file_text_of, is_raspberry_pi
 
 OPEN_PORT_COMMANDS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd --add-port={port}/udp"}
 """The command that allows a port, by firewall."""
-DOOR = "front-door"
+REVERSE_PROXY = "front-door"
 LOSSY_PERCENT = 5
 """The loss at which the check warns. A lost renewal is repeated, so a few cost nothing (docs/guides/tune.md)."""
 UNHEARD_STATES = frozenset({NodeState.SILENT, NodeState.STARTING})
@@ -176,7 +176,9 @@ def check_mdns(evidence: Evidence) -> Iterator[Finding]:
     if network.failure:
         yield from (unknown(reason) for reason in network.failure)
         return
-    obstacles = diagnose_mdns(network.ears, drop_floating_addresses(network.hosts, evidence.inventory), network.open_doors)
+    obstacles = diagnose_mdns(
+        network.ears, drop_floating_addresses(network.hosts, evidence.inventory), network.ssh_addresses
+    )
     fix = "See `picluster docs discovery`, Pitfalls. Nodes with an address in the inventory do not need mDNS"
     yield from (warning(observation, fix) for observation in obstacles)
     discovered_agents = {host.agent.node for host in network.hosts if host.agent is not None}
@@ -315,7 +317,9 @@ def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
         if names := [name for name, report in reports.items() if report and report.find_reason(Code.UNREACHABLE)]:
             firewall = " and ".join(list_active_firewalls(examined)) or "Its firewall"
             ports = {one.name: one.select_running_ports(own.ports) for one in services if (own := reports.get(one.name))}
-            numbers = dict.fromkeys(str(port) for name in names for port in ports.get(name) or (80, 443) * (name == DOOR))
+            numbers = dict.fromkeys(
+                str(port) for name in names for port in ports.get(name) or (80, 443) * (name == REVERSE_PROXY)
+            )
             opening = f"allow TCP port {', '.join(numbers)}, and " if numbers else ""
             advice = f'{firewall} must {opening}forward to and from the interfaces "podman*". See picluster docs firewalls'
             observation = f"clients would be unable to reach {', '.join(names)} on {examined.node}"

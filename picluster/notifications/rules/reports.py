@@ -20,7 +20,7 @@ from picluster.notifications.rules.ledger import Ledger
 
 SEAL_BYTES = 16
 PORT_STEP = 3
-"""The notifier's port minus the agent's. The replicator and the front door's checks use the ports between."""
+"""The notifier's port minus the agent's. The replicator and the reverse proxy's checks use the ports between."""
 
 
 class Visibility(enum.IntEnum):

@@ -53,7 +53,7 @@ from picluster.power.drill.service_outage import (
     analyze_service_outage,
     discard_podman_answers,
     find_client_port,
-    is_behind_door,
+    is_behind_proxy,
     longest_start_s,
     needs_newer_start_times,
 )
@@ -67,7 +67,7 @@ from picluster.sites.settings import HTTP_PORTS, Site, Sites
 CONNECTION_INTERVAL_NS = 10_000_000
 """The time between two connections to a service: each is work for it."""
 REQUEST_INTERVAL_NS = 50_000_000
-"""The time between two probes through the front door, where each is a whole request."""
+"""The time between two probes through the reverse proxy, where each is a whole request."""
 ANSWERING_S = 30
 """How long a service may take to answer after it has started."""
 
@@ -207,13 +207,13 @@ def find_measurable_service(inventory: Inventory, name: str) -> Service:
     if service.address is None:
         raise PiclusterError(f"{name} has no floating address, so it does not move; choose a service with one")
     find_client_port(service)
-    if is_behind_door(service):
+    if is_behind_proxy(service):
         find_site(inventory, service)
     return service
 
 
 def find_site(inventory: Inventory, service: Service) -> Site:
-    """Return a site by which the front door reaches this service's unpublished port. Raises PiclusterError."""
+    """Return a site by which the reverse proxy reaches this service's unpublished port. Raises PiclusterError."""
     sites = inventory.setting(Sites)
     for site in relay.list_relayed_sites(inventory, sites) if sites else ():
         if site.service == service.name:
@@ -310,14 +310,14 @@ class DrillRun:
         return 0 if measurement.verdict.met and recovery.is_healthy and not is_service_down else 1
 
     def _make_service_prober(self, service: Service, floating: FloatingAddress) -> TcpProber:
-        """Return a prober for the service's port, which goes through the front door if that port is unpublished."""
-        if not is_behind_door(service):
+        """Return a prober for the service's port, which goes through the reverse proxy if that port is unpublished."""
+        if not is_behind_proxy(service):
             return TcpProber(floating.address, find_client_port(service), CONNECTION_INTERVAL_NS, accepted=True)
         site = find_site(self._session.inventory, service)
-        door = ip_address(relay.find_required_source(self._session.inventory, site))
+        reverse_proxy = ip_address(relay.find_required_source(self._session.inventory, site))
         key_file = read_file(self._session.secrets.directory / relay.KEY_SECRET, "Run picluster up")
         return RequestProber(
-            door, HTTP_PORTS[0], REQUEST_INTERVAL_NS, relay.format_probe(site, key_file.text), relay.PROBE_ANSWERS
+            reverse_proxy, HTTP_PORTS[0], REQUEST_INTERVAL_NS, relay.format_probe(site, key_file.text), relay.PROBE_ANSWERS
         )
 
     def _measure_service_outage(

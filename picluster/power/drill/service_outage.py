@@ -2,7 +2,8 @@
 
 A client opens a new connection to the service's own port at its floating address, many times a second. Only an accepted one
 counts, at the time at which it is accepted: so it makes no difference whether the holder refuses connections during a start,
-drops them, or keeps them waiting. If only the front door can reach that port, the client has the door open the connections.
+drops them, or keeps them waiting. If only the reverse proxy can reach that port, the client has the proxy open the
+connections.
 
 The client gives the beginning and the end of the outage, and the new holder the moments between (`service_start`). Steps may
 overlap, as when a program answers before its unit is active. No time counts twice, and time for which there is no fact is
@@ -93,15 +94,15 @@ class ServiceOutage:
         return max(parts_ms, key=parts_ms.__getitem__, default=None)
 
 
-def is_behind_door(service: Service) -> bool:
-    """Tell whether only the front door can reach the service."""
+def is_behind_proxy(service: Service) -> bool:
+    """Tell whether only the reverse proxy can reach the service."""
     return service.container is not None and service.tcp_port in service.container.door_ports
 
 
 def find_client_port(service: Service) -> int:
     """Return the port at which clients reach a service, from its ports or its check. Raises ProvisionError if unknown."""
     check = service.check
-    if service.tcp_port and is_behind_door(service):
+    if service.tcp_port and is_behind_proxy(service):
         return service.tcp_port
     if service.app and service.tcp_port and (check is None or check.kind is CheckKind.COMMAND):
         return service.tcp_port

@@ -10,7 +10,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.services import Service
 from picluster.core.model.timing import Timing
-from picluster.power.drill.service_outage import OutagePhase, ServiceOutage, find_client_port, is_behind_door
+from picluster.power.drill.service_outage import OutagePhase, ServiceOutage, find_client_port, is_behind_proxy
 from picluster.services.inventory import SHORTEST_ONCE_LEASE_MS
 
 WIDTH = 80
@@ -65,7 +65,7 @@ class ServiceResult:
         width = min(width, WIDTH)
         if not outage.reached:
             target = f"{self.floating.address}, port {find_client_port(self.service)}"
-            target = "the reverse proxy, which may need picluster up" if is_behind_door(self.service) else target
+            target = "the reverse proxy, which may need picluster up" if is_behind_proxy(self.service) else target
             text = f"? {name} was not timed: even before the crash, it accepted no connections from this machine at {target}"
             return _wrap_with_command(text, width)
         if outage.away_ms is None:

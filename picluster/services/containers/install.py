@@ -25,7 +25,7 @@ from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import build_limit_settings, compute_cpu_percent
 from picluster.services.containers.podman_command import build_podman_command
 from picluster.services.containers.unit_settings import UnitSettings, format_settings_lines
-from picluster.services.firewall.containers import get_door_address, list_private_ports
+from picluster.services.firewall.containers import get_proxy_address, list_private_ports
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
 """The packages for containers, without those that Debian recommends: builders, and what users other than root need. Netavark
@@ -42,7 +42,7 @@ STOPPING_S = 2
 DOCKER_STOP_S = 10
 """The seconds that an app's container gets to stop with the default `stop_s`. The rest of that is for Podman and the
 volumes, on a busy Pi."""
-DOOR_PORTS = ("80", "443")
+PROXY_PORTS = ("80", "443")
 
 
 def unit_path(service: Service) -> str:
@@ -237,8 +237,8 @@ def _build_runtime_settings(
         notes_end=bool(service.restart),
         shares=container.shares,
         needs_firewall=not container.uses_host_network,
-        awaited_ports=[port.number for port in service.ports if port.at and str(port) in DOOR_PORTS],
-        proxy_address=get_door_address(service) if private_ports else "",
+        awaited_ports=[port.number for port in service.ports if port.at and str(port) in PROXY_PORTS],
+        proxy_address=get_proxy_address(service) if private_ports else "",
         private_ports=private_ports,
         seeds=[(folders[seed.volume], seed.path, seed.archive) for seed in service.seeds],
         preparations=list(list_preparations(service, mounts, declared)),

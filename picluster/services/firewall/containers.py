@@ -37,19 +37,19 @@ def _list_forwarding_rules() -> Iterator[str]:
 
 
 def list_private_ports(service: Service) -> list[tuple[str, int]]:
-    """Return the address and number of each port that is only for the front door and the service's own node."""
+    """Return the address and number of each port that is only for the reverse proxy and the service's own node."""
     door_ports = service.container.door_ports if service.container else ()
     return [(port.at, port.number) for port in service.ports if port.number in door_ports]
 
 
-def get_door_address(service: Service) -> str:
+def get_proxy_address(service: Service) -> str:
     return (service.container.door if service.container else "") or "127.0.0.1"
 
 
 def _list_private_port_rules(services: Sequence[Service]) -> Iterator[str]:
     """The step `reserve-ports` writes the same lines for the version that runs, so a start usually changes no rule."""
     rules = [
-        PRIVATE.rule("only", f"ip daddr {address} tcp dport {number} ip saddr != {get_door_address(service)} drop")
+        PRIVATE.rule("only", f"ip daddr {address} tcp dport {number} ip saddr != {get_proxy_address(service)} drop")
         for service in services
         for address, number in list_private_ports(service)
     ]

@@ -19,7 +19,7 @@ from picluster.services.links.peers import (
     get_network,
     list_published_ports,
 )
-from picluster.services.sections.resolution import choose_door_port
+from picluster.services.sections.resolution import choose_proxy_port
 
 LOOPBACK = "127.0.0.1"
 LOOPBACK_NAMES = ("localhost", LOOPBACK)
@@ -64,14 +64,14 @@ def list_gateway_ports(inventory: Inventory, caller: Service) -> list[MovedPort]
 
 
 def list_private_ports(inventory: Inventory, service: Service) -> Iterator[MovedPort]:
-    """Yield the ports that the Compose file publishes at the loopback, or that are kept for the front door instead."""
+    """Yield the ports that the Compose file publishes at the loopback, or that are kept for the reverse proxy instead."""
     if service.container is None:
         return
     old_address = get_links(service).old_address
     for ports in (ports for ports in service.container.network.unmanaged_ports if ports.is_loopback and ports.number):
         yield MovedPort(service, old_address, ports.at, ports.number, ports.protocol, ports.count, is_private=True)
     for port in (port for port in service.ports if port.number in service.container.door_ports):
-        if port.number != choose_door_port(service.name, port.inside):
+        if port.number != choose_proxy_port(service.name, port.inside):
             yield MovedPort(service, old_address, find_held_address(inventory, service), port.number, is_private=True)
 
 

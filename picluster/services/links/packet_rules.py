@@ -66,13 +66,13 @@ def list_service_rules(inventory: Inventory, service: Service, moved_ports: Sequ
             yield LINKS.rule("rewrite", f"ip daddr {old} {selector} {SOURCE} ip daddr set {new}", condition)
             yield LINKS.rule("translate", f"ct original ip daddr {old} ip daddr {new} {selector} dnat to {new}", condition)
         yield from _list_localhost_rules(inventory, service, condition)
-    # Without these, a guard would see the container's own address if its front door is here, and else that of the node.
-    for door in (other for other in inventory.services if other.guarded_ports and ":" not in other.answers_at):
+    # Without these, a guard would see the container's own address if its reverse proxy is here, and else that of the node.
+    for reverse_proxy in (other for other in inventory.services if other.guarded_ports and ":" not in other.answers_at):
         if address := find_calling_address(inventory, service):
             nodes = (str(node.address) for node in inventory.nodes if node.address and node.address.version == 4)
-            doors = ", ".join((door.answers_at, *nodes))
-            ports = ", ".join(map(str, door.guarded_ports))
-            rule = f"{SOURCE} ip daddr {{ {doors} }} tcp dport {{ {ports} }} snat to {address}"
+            reverse_proxies = ", ".join((reverse_proxy.answers_at, *nodes))
+            ports = ", ".join(map(str, reverse_proxy.guarded_ports))
+            rule = f"{SOURCE} ip daddr {{ {reverse_proxies} }} tcp dport {{ {ports} }} snat to {address}"
             yield from (LINKS.rule(chain, rule, condition) for chain in ("here", "elsewhere"))
 
 

@@ -80,7 +80,8 @@ def find_held_address(inventory: Inventory, service: Service) -> str:
 def find_calling_address(inventory: Inventory, service: Service) -> str:
     """Return the floating address from which the container calls the sites, so that a guard knows it on every node.
 
-    There is none for a container that shares the sites' address: it runs beside the front door, which sees its own address.
+    There is none for a container that shares the sites' address: it runs beside the reverse proxy, which sees its own
+    address.
     """
     address = find_held_address(inventory, service) if service.container and get_network(service).is_default_bridge else ""
     return "" if any(other.answers_at == address for other in inventory.services) else address
@@ -140,7 +141,8 @@ def list_moved_ports(inventory: Inventory) -> list[MovedPort]:
 
 
 def list_published_ports(service: Service) -> Iterator[PortRange]:
-    """Yield the ports that the service publishes, or published under Docker, except those that only the front door uses."""
+    """Yield the ports that the service publishes, or published under Docker, except those that only the reverse proxy
+    uses."""
     network = get_network(service)
     door_ports = service.container.door_ports if service.container else ()
     yield from (

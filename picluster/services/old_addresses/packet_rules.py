@@ -32,7 +32,7 @@ from picluster.services.old_addresses.section import WEB_PORTS, get_old_addresse
 
 TABLE = "ip picluster_old"
 OLD = Table(TABLE)
-OLD_DOOR = Table("ip picluster_old_door")
+OLD_PROXY = Table("ip picluster_old_door")
 PRIVATE_NETWORKS = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")
 MARK_SHIFT = 24
 MARK_MASK = MOST_ADDRESSES << MARK_SHIFT
@@ -72,8 +72,8 @@ def list_old_address_rules(inventory: Inventory, node: Node) -> Iterator[str]:
             yield from _format_remainder(inventory, old, remainders[old], node.name, mark)
 
 
-def list_front_door_rules(inventory: Inventory, node: Node) -> Iterator[str]:
-    """Keep unlisted visitors from the front door of an old Pi, which has taken the ports of its proxy.
+def list_reverse_proxy_rules(inventory: Inventory, node: Node) -> Iterator[str]:
+    """Keep unlisted visitors from the reverse proxy of an old Pi, which has taken the ports of its proxy.
 
     It has to answer the other nodes, and the home reaches it on each of them anyway.
     """
@@ -84,8 +84,8 @@ def list_front_door_rules(inventory: Inventory, node: Node) -> Iterator[str]:
     for ports in (ports for ports in limited if ports.protocol == "tcp" and node.address):
         senders = _format_networks((*home, *(ports.senders or ())))
         for number in (number for number in WEB_PORTS if number in ports.numbers):
-            yield from OLD_DOOR.declare({"input": "filter hook input priority 0"})
-            yield OLD_DOOR.rule("input", f"ip daddr {node.address} tcp dport {number} ip saddr != {senders} drop")
+            yield from OLD_PROXY.declare({"input": "filter hook input priority 0"})
+            yield OLD_PROXY.rule("input", f"ip daddr {node.address} tcp dport {number} ip saddr != {senders} drop")
 
 
 def _format_frame() -> Iterator[str]:

@@ -59,13 +59,15 @@ def list_passed_ports(inventory: Inventory) -> list[PassedPorts]:
 def list_candidate_ports(inventory: Inventory) -> list[PassedPorts]:
     """Return the present ports of apps with an old address, and then those of the sites, whether they are listed or not."""
     passed = [ports for moved in list_moved_ports(inventory) for ports in _convert_moved_port(inventory, moved)]
-    doors = [service.answers_at for service in inventory.services if service.answers_at and ":" not in service.answers_at]
+    reverse_proxies = [
+        service.answers_at for service in inventory.services if service.answers_at and ":" not in service.answers_at
+    ]
     passed += [
-        PassedPorts(str(floating.address), door, "tcp", range(number, number + 1))
+        PassedPorts(str(floating.address), reverse_proxy, "tcp", range(number, number + 1))
         for floating in inventory.configuration.addresses
-        for door in doors
+        for reverse_proxy in reverse_proxies
         for number in WEB_PORTS
-        if floating.leads_to_sites and door != str(floating.address)
+        if floating.leads_to_sites and reverse_proxy != str(floating.address)
     ]
     return list(dict.fromkeys(passed))
 

@@ -65,7 +65,7 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         container=container,
         ports=tuple(_read_ports(section)) if "ports" in section else base.ports,
         has_ports_at_address=ports_at == "address",
-        door_ports=base.door_ports or _read_door_ports(section),
+        door_ports=base.door_ports or _read_proxy_ports(section),
         mounts=(*base.mounts, *(mount for mount in mounts if mount.target != STORED_TARGET)),
         layer=next((mount for mount in mounts if mount.target == STORED_TARGET), base.layer),
         seeds=tuple({(seed.volume, seed.path): seed for seed in (*base.seeds, *_read_seeds(section))}.values()),
@@ -188,7 +188,7 @@ def _read_ports(section: Table) -> Iterator[Port]:
             section.add("ports", f"{quote_value(text)} is not a port", fix)
 
 
-def _read_door_ports(section: Table) -> tuple[int, ...]:
+def _read_proxy_ports(section: Table) -> tuple[int, ...]:
     """Return the port numbers in the key `door_ports`. If one is invalid, record a mistake and return none."""
     texts = section.read_names("door_ports", '["3000"]') or ()
     if all(re.fullmatch(r"[1-9][0-9]{0,4}", text) for text in texts):

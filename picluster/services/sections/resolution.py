@@ -46,10 +46,10 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
 
     `held_address` is the IPv4 address that moves with the service, if any. Mounts of unknown volumes are left out.
     """
-    # An app names a port that it publishes to close that to all but the front door.
+    # An app names a port that it publishes to close that to all but the reverse proxy.
     closed = [port.number for port in spec.ports if spec.app and port.protocol == "tcp" and port.number in spec.door_ports]
     unpublished = (inside for inside in spec.door_ports if inside not in closed)
-    door_ports = [Port(choose_door_port(spec.name, inside), inside, at=held_address) for inside in unpublished]
+    door_ports = [Port(choose_proxy_port(spec.name, inside), inside, at=held_address) for inside in unpublished]
     published = (
         replace(port, at=held_address) if spec.has_ports_at_address or port.number in closed else port for port in spec.ports
     )
@@ -103,8 +103,8 @@ def _find_mounted_devices(spec: ServiceSpec) -> tuple[str, ...]:
     return tuple(path for path in paths if HARDWARE.fullmatch(path) and path not in spec.devices)
 
 
-def choose_door_port(service: str, inside: int) -> int:
-    """Return the port on the node at which the front door reaches the container's port `inside`.
+def choose_proxy_port(service: str, inside: int) -> int:
+    """Return the port on the node at which the reverse proxy reaches the container's port `inside`.
 
     It is a hash of the service's name and that port, and lies below the ports of outgoing connections.
     """

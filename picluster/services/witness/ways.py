@@ -2,7 +2,7 @@
 
     to an app that runs         the TCP ports of the version that runs, at its floating address
     to a node's containers      the decoy, an empty network behind the same rules (`picluster-firewall` makes it)
-    to a node's own network     the ports of the front door and of apps in that network, at the node's address
+    to a node's own network     the ports of the reverse proxy and of apps in that network, at the node's address
 
 Any answer of TCP shows that a packet gets through. Whether a program is well is the matter of its checks.
 """
@@ -21,7 +21,7 @@ from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.services.firewall.containers import DECOY_PORT
 
-DOOR_PORTS = (80, 443)
+PROXY_PORTS = (80, 443)
 FAILURES = 3
 """A way is blocked after so many silent tries in a row."""
 PRESENT_STATES = (NodeState.HOLDER, NodeState.READY, NodeState.STANDBY, NodeState.DEGRADED)
@@ -74,7 +74,7 @@ def _list_ways_to(service: Service, node: NodeView, snapshot: ClusterSnapshot) -
     is_bridged = service.container is not None and not service.container.uses_host_network
     if is_bridged and not host.startswith("["):
         yield Way(node.name, CONTAINERS, host, (DECOY_PORT,), int(port))
-    door_ports = (*DOOR_PORTS, *(int(site.rpartition(":")[2]) for site in service.sites if "/" not in site))
+    door_ports = (*PROXY_PORTS, *(int(site.rpartition(":")[2]) for site in service.sites if "/" not in site))
     running_ports = service.probed_ports if report.ports is None else report.ports
     ports = door_ports if service.answers_at else running_ports
     is_waiting = not is_bridged and not is_holder and service.run is RunMode.ONCE

@@ -30,7 +30,7 @@ from picluster.sites.certificates.domains import private_domain_of
 
 EXAMPLE = "example.org"
 PORT_STEP = 4
-"""The daemon's port, counted from the agent's. The replicator, the front door's checks and the notifier lie between."""
+"""The daemon's port, counted from the agent's. The replicator, the reverse proxy's checks and the notifier lie between."""
 UNIT = "picluster-certificates.service"
 UNIT_TEXT = """\
 [Unit]
@@ -158,7 +158,8 @@ def _read_validated_text(section: Table, key: str, default: str | None) -> str:
 def build_certificates_service(root: Table, inventory: Inventory, address: str, domains: tuple[Domain, ...]) -> Service:
     """Return the service `certificates`, which renews public certificates. Record a mistake if its name is taken.
 
-    The service has neither an address nor a check: a failed renewal must not move the front door, or stop a rolling reboot.
+    The service has neither an address nor a check: a failed renewal must not move the reverse proxy, or stop a rolling
+    reboot.
     """
     if any(service.name == SERVICE for service in inventory.services):
         root.add(

@@ -52,7 +52,7 @@ class Settings:
     """The content of the certificate daemon's settings file."""
 
     address: str
-    """The name of the front door's address, whose holder renews."""
+    """The name of the reverse proxy's address, whose holder renews."""
     domains: tuple[Domain, ...]
     members: tuple[Member, ...]
 

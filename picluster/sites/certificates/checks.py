@@ -73,7 +73,7 @@ def _check_stored_certificate(site: str, certificate: Certificate, store: Certif
 
 
 def _check_public_certificate(site: str, served: Certificate | str, now_s: float) -> Finding:
-    """Return the finding for the public certificate that the front door serves for a site.
+    """Return the finding for the public certificate that the reverse proxy serves for a site.
 
     If `served` is a string, it says why the certificate is unknown; an empty string means that the site has none.
     """

@@ -1,4 +1,4 @@
-"""Reads the certificates of the sites from the cluster's secrets and the front door, for `picluster doctor`."""
+"""Reads the certificates of the sites from the cluster's secrets and the reverse proxy, for `picluster doctor`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The page on which a phone or laptop gets the root certificates of the house.
 
-The front door hands out the files that `list_served_files` names, at `/NAME` of its bare address. It does so by plain
+The reverse proxy hands out the files that `list_served_files` names, at `/NAME` of its bare address. It does so by plain
 HTTP too, since a new device does not trust the sites yet. The files are in the directory `SERVED` of the cluster's secrets
 whenever `picluster up` reads these.
 """

@@ -64,7 +64,7 @@ class Certificate:
 
 @frozen_dataclass
 class CertificateSnapshot:
-    """The certificates in the cluster's secrets, and those that the front door serves, at one moment."""
+    """The certificates in the cluster's secrets, and those that the reverse proxy serves, at one moment."""
 
     now_s: float
     directory: str
@@ -75,8 +75,8 @@ class CertificateSnapshot:
     sites: tuple[str, ...] = ()
     """The sites that need a certificate in the secrets."""
     served: Mapping[str, Certificate | str] = field(default_factory=dict)
-    """What the front door shows for each site with a public certificate: the certificate, the reason why it is unknown, or
-    an empty string if there is none."""
+    """What the reverse proxy shows for each site with a public certificate: the certificate, the reason why it is unknown,
+    or an empty string if there is none."""
 
     def certificate_path(self, site: str) -> str:
         """Return the path of the file with a site's certificate."""

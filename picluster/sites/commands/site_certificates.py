@@ -38,7 +38,7 @@ def open_site_certificates(path: Path, inventory: Inventory) -> SiteCertificates
 
 
 def collect_certificates(inventory_path: Path, inventory: Inventory) -> CertificateSnapshot:
-    """Read the certificates in the cluster's secrets, and fetch the public ones from the front door.
+    """Read the certificates in the cluster's secrets, and fetch the public ones from the reverse proxy.
 
     Raises PiclusterError.
     """
@@ -47,8 +47,8 @@ def collect_certificates(inventory_path: Path, inventory: Inventory) -> Certific
     stored_sites = _list_sites_with_stored_certificate(inventory_path, inventory)
     store = open_site_certificates(inventory_path, inventory).read_snapshot(stored_sites)
     public_sites = [site for site in list_https_sites(inventory) if site not in stored_sites]
-    door_address = next((service.answers_at for service in inventory.services if service.answers_at), "")
-    return replace(store, served=fetch_served_certificates(door_address, public_sites))
+    proxy_address = next((service.answers_at for service in inventory.services if service.answers_at), "")
+    return replace(store, served=fetch_served_certificates(proxy_address, public_sites))
 
 
 def prepare_certificates(inventory_path: Path, inventory: Inventory, say: Callable[[str], None]) -> None:

@@ -64,7 +64,7 @@ def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], Non
 
 
 def prepare_relay_key(path: Path, inventory: Inventory) -> None:
-    """Create the secrets by which front doors know each other, if a site needs them. Raises PiclusterError."""
+    """Create the secrets by which reverse proxies know each other, if a site needs them. Raises PiclusterError."""
     sites = inventory.setting(Sites)
     if not sites or not relay.list_relayed_sites(inventory, sites):
         return

@@ -1,1 +1,1 @@
-"""HAProxy's sockets, the draining of the front door, and certificates on disk."""
+"""HAProxy's sockets, the draining of the reverse proxy, and certificates on disk."""

@@ -7,7 +7,7 @@
             ip daddr 10.0.0.5 tcp flags syn meta time @closed drop }
     }
 
-The element's timeout opens the door again, also if this program is killed.
+The element's timeout opens the proxy again, also if this program is killed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Asks the front door which certificates it shows to visitors."""
+"""Asks the reverse proxy which certificates it shows to visitors."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ ANSWER_S = 5.0
 
 
 def fetch_served_certificates(address: str, sites: Sequence[str], port: int = HTTP_PORTS[1]) -> dict[str, Certificate | str]:
-    """Connect to the front door by TLS, and return the certificate that it shows for each site.
+    """Connect to the reverse proxy by TLS, and return the certificate that it shows for each site.
 
-    A site without one has an empty string, and the reason if the door does not answer. Nothing is verified, so that an
+    A site without one has an empty string, and the reason if the proxy does not answer. Nothing is verified, so that an
     expired certificate can be shown. `sites` are host names, each of which is asked for in a connection of its own. Once the
-    door does not answer, the rest are not tried.
+    proxy does not answer, the rest are not tried.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

@@ -2,7 +2,7 @@
 
 authority/home.pem        the private key and root certificate for sites in .home
 sites/photos.home.pem     the private key, certificate and chain of one site, as HAProxy reads it
-root-certificates/        what the front door hands out, so that devices get the root certificates
+root-certificates/        what the reverse proxy hands out, so that devices get the root certificates
 
 `refresh` makes and renews them. It is called before the secrets are read.
 """
@@ -100,7 +100,7 @@ class SiteCertificates:
         return extract_root_certificate(_read_private_file(self._authority_path(domain)) or b"")
 
     def _write_downloads(self, sites: Sequence[str]) -> None:
-        """Write the installation page and the root certificates that the front door offers to devices.
+        """Write the installation page and the root certificates that the reverse proxy offers to devices.
 
         A domain whose sites need no authority gets a placeholder. Raises OSError.
         """

@@ -35,7 +35,7 @@ RULES_TEXT = """\
 table ip picluster_vpn
 delete table ip picluster_vpn
 table ip picluster_vpn {{
-{to_door}    chain to_this_node {{
+{proxy_chains}    chain to_this_node {{
         type nat hook input priority 100;
         iifname "{interface}" tcp dport {{ 80, 443 }} return
         iifname "{interface}" snat to {address}
@@ -56,14 +56,14 @@ table ip picluster_vpn {{
     }}
 }}
 """
-TO_DOOR = """\
+TO_PROXY = """\
     chain to_the_door {{
         type filter hook prerouting priority -300;
-        iifname "{interface}" ip daddr {door} tcp dport {{ {ports} }} ip daddr set {address}
+        iifname "{interface}" ip daddr {reverse_proxy} tcp dport {{ {ports} }} ip daddr set {address}
     }}
     chain from_the_door {{
         type filter hook postrouting priority 300;
-        oifname "{interface}" ip saddr {address} tcp sport {{ {ports} }} ip saddr set {door}
+        oifname "{interface}" ip saddr {address} tcp sport {{ {ports} }} ip saddr set {reverse_proxy}
     }}
 """
 """HAProxy runs on this node too, and here it sees the device's own address. The packets are rewritten outside of connection
@@ -92,7 +92,10 @@ def add_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
         root.findings.add(("services", service.name), "the VPN needs a floating IPv4 address and one UDP port", fix)
         return inventory
     rules = RULES_TEXT.format(
-        interface=INTERFACE, address=floating.address, port=ports[0], to_door=_render_front_door_chains(inventory, floating)
+        interface=INTERFACE,
+        address=floating.address,
+        port=ports[0],
+        proxy_chains=_render_reverse_proxy_chains(inventory, floating),
     )
     generated_files = ((RULES, rules), (f"/etc/systemd/system/{UNIT}.d/rules.conf", UNIT_TEXT))
     firewall_files = ((f"/etc/systemd/system/{UNIT}.d/limit.conf", LIMIT_TEXT),)
@@ -100,15 +103,22 @@ def add_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
     return replace(inventory, services=tuple(completed if other is service else other for other in inventory.services))
 
 
-def _render_front_door_chains(inventory: Inventory, vpn_address: FloatingAddress) -> str:
+def _render_reverse_proxy_chains(inventory: Inventory, vpn_address: FloatingAddress) -> str:
     """Return the nftables chains that lead VPN devices to the HAProxy of the node with the tunnel.
 
-    The text is empty if a node may have the tunnel but no front door; sites then see the VPN's floating address.
+    The text is empty if a node may have the tunnel but no reverse proxy; sites then see the VPN's floating address.
     """
     sites = inventory.setting(Sites)
-    door = inventory.configuration.find_address(sites.address) if sites else None
-    if door is None or door.address.version != 4 or not set(vpn_address.candidate_names) <= set(door.candidate_names):
+    reverse_proxy = inventory.configuration.find_address(sites.address) if sites else None
+    if (
+        reverse_proxy is None
+        or reverse_proxy.address.version != 4
+        or not set(vpn_address.candidate_names) <= set(reverse_proxy.candidate_names)
+    ):
         return ""
-    return TO_DOOR.format(
-        interface=INTERFACE, door=door.address, ports=", ".join(map(str, HTTP_PORTS)), address=vpn_address.address
+    return TO_PROXY.format(
+        interface=INTERFACE,
+        reverse_proxy=reverse_proxy.address,
+        ports=", ".join(map(str, HTTP_PORTS)),
+        address=vpn_address.address,
     )

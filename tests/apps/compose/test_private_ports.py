@@ -87,14 +87,14 @@ def test_a_container_is_no_part_of_the_network_of_the_house(tmp_path, allow, ver
     assert verb in next(rule for rule in list_tcp_rules(site, ["192.168.1.60"]) if "192.168.1.60" in rule)
 
 
-def test_a_port_for_the_front_door_is_at_the_floating_address_also_beside_host_gateway(tmp_path):
+def test_a_port_for_the_reverse_proxy_is_at_the_floating_address_also_beside_host_gateway(tmp_path):
     desk = publish(tmp_path, "127.0.0.1:8080:80", SITE)
     compose = tmp_path / "news/compose.yml"
     compose.write_text(compose.read_text().replace("image: a", "image: a, extra_hosts: ['host:host-gateway']"))
     assert [port.at for port in desk.services()["news"].ports] == ["192.168.1.60"]
 
 
-def test_the_front_door_leaves_a_private_port_80_alone(tmp_path):
+def test_the_reverse_proxy_leaves_a_private_port_80_alone(tmp_path):
     desk = publish(tmp_path, "100.64.0.7:80:80", '[sites."nas.home"]\nto = "192.168.1.9:80"\n')
     assert "127.0.0.1" in list_bound_addresses(read_inventory(desk.path), 80)
 

@@ -92,7 +92,7 @@ def with_file(desk, keys):
         "consent": (f"labels: {RULE | {f'{A}.middlewares': 'x'}}, expose: [80]", ["site=a.home"], 80, True),
     },
 )
-def test_a_site_leads_to_a_port_that_only_the_front_door_reaches(desk, capsys, keys, answers, inside, is_private):
+def test_a_site_leads_to_a_port_that_only_the_reverse_proxy_reaches(desk, capsys, keys, answers, inside, is_private):
     with_file(desk, keys)
     assert main([*ADD, *(f"--set={answer}" for answer in answers)]) == 0
     assert capsys.readouterr().out.splitlines()[-1].startswith("✓ news can fail over")

@@ -1,4 +1,5 @@
-"""Ports 80 and 443 go from the old proxy to the front door and back. The scripts are real; Docker and systemd are files."""
+"""Ports 80 and 443 go from the old proxy to the reverse proxy and back. The scripts are real; Docker and systemd are
+files."""
 
 import itertools
 import os
@@ -38,7 +39,7 @@ case "${0##*/} $1" in
 'systemctl stop') : >haproxy ;;
 esac"""
 WITH_PROXY = {"traefik": True, "haproxy": False, "stamp": True, "restart": "always"}
-WITH_DOOR = {"traefik": False, "haproxy": True, "stamp": False, "restart": "no"}
+WITH_HAPROXY = {"traefik": False, "haproxy": True, "stamp": False, "restart": "no"}
 
 
 class OldPi(DockerHost):
@@ -106,7 +107,7 @@ def test_the_proxy_serves_until_its_last_route_has_moved(pi, sites, apps, stoppe
     assert (need or "is stopped once") in plan
     assert (f"will be served at {DOOR}, not at {OLD}" in plan) is bool(need)
     proxy.retire()
-    assert pi.read_state() == (WITH_PROXY if need else WITH_DOOR)
+    assert pi.read_state() == (WITH_PROXY if need else WITH_HAPROXY)
     proxy.bring_back()
     assert pi.read_state() == WITH_PROXY
 
@@ -114,7 +115,7 @@ def test_the_proxy_serves_until_its_last_route_has_moved(pi, sites, apps, stoppe
 @pytest.mark.slow
 def test_a_later_run_finishes_or_undoes_each_interrupted_step(pi):
     inventory = load(CLUSTER + NAS, "home.toml")
-    goals = {OldProxy.retire: WITH_DOOR, OldProxy.bring_back: WITH_PROXY}
+    goals = {OldProxy.retire: WITH_HAPROXY, OldProxy.bring_back: WITH_PROXY}
     for (before, interrupted), later, steps in itertools.product(itertools.permutations(goals), goals, range(5)):
         before(OldProxy(inventory, pi.list_members()))
         (pi.folder / "steps").write_text(str(steps))
@@ -140,7 +141,7 @@ def test_an_export_says_where_each_site_answers_and_can_be_undone(pi):
     assert dead.startswith("! new.home is unreachable")
     assert others.startswith(f"! prom.home will be served at {DOOR}")
     proxy.retire()
-    assert pi.read_state() == WITH_DOOR
+    assert pi.read_state() == WITH_HAPROXY
 
 
 def test_a_proxy_that_a_stop_would_delete_stays(pi):

@@ -36,7 +36,7 @@ def play(world, verb, **circumstances):
 
 def assert_settled(world, side):
     is_docker = side == "docker"
-    assert (world.sides, world.has_proxy, world.note) == ([side], is_docker, ""), world.moments
+    assert (world.sides, world.runs_haproxy, world.note) == ([side], is_docker, ""), world.moments
     assert world.place in ((None, AppPlace.AWAITED, AppPlace.GIVEN_AWAY) if is_docker else (AppPlace.HERE,))
     world.reboot_docker()
     world.reboot_pis()
@@ -134,7 +134,7 @@ def remove_and_add_again(world):
     if world.place is AppPlace.HERE:
         world.promised = set(world.data["docker"])
         world.container = replace(world.container, is_running=True, restart="always")
-        world.has_proxy = True
+        world.runs_haproxy = True
         world.is_blocked = False
     world.file = "with from"
 

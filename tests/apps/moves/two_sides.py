@@ -42,7 +42,7 @@ class TwoSides:
         self.container = OldContainer("id", "app-web-1", "web", "web", "1", True, False, "always", (), (), "")
         self.note = ""
         self.is_blocked = False
-        self.has_proxy = True
+        self.runs_haproxy = True
         self.app_mark = None
         self.runs_on_pis = False
         self.file = "with from"
@@ -196,11 +196,11 @@ class TwoSides:
 
     @step
     def retire(self):
-        self.has_proxy = False
+        self.runs_haproxy = False
 
     @step
     def bring_back(self):
-        self.has_proxy = True
+        self.runs_haproxy = True
 
     @step
     def copy_while_running(self):

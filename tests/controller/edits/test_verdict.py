@@ -256,7 +256,7 @@ def test_a_refusal_changes_no_file_and_is_shown_with_its_way(house_with, tmp_pat
     )
 
 
-def test_a_service_leaves_its_port_before_the_front_door_starts(house_with):
+def test_a_service_leaves_its_port_before_the_reverse_proxy_starts(house_with):
     house = house_with(App(ports=("80:8080",)))
     assert applied(house, ports=("81:8080",)) == ""
     applied(house, ports=("80:8080",))

@@ -196,5 +196,5 @@ def test_a_floating_address_is_not_said_to_lack_mdns():
     scan = RawScan(hosts, ears, frozenset({"192.168.1.200"}))
     assert evaluate_scan(scan, None, None).hindrances
     assert not evaluate_scan(scan, FLOATING, None).hindrances
-    evidence = Evidence(patients=[], inventory=FLOATING, network=Network(hosts, ears, scan.open_doors, ()))
+    evidence = Evidence(patients=[], inventory=FLOATING, network=Network(hosts, ears, scan.ssh_addresses, ()))
     assert [finding.verdict for finding in check_mdns(evidence)] == [Verdict.GOOD]

@@ -71,7 +71,7 @@ def drop(hook: str) -> None:
 
 
 @contextmanager
-def open_door(machine: NetworkNamespace) -> Iterator[None]:
+def open_proxy(machine: NetworkNamespace) -> Iterator[None]:
     """Somebody takes connections on the SSH port there."""
     with machine.enter():
         door = socket.create_server(("", 22))
@@ -209,7 +209,7 @@ def test_a_firewall_that_drops_answers_is_known_by_ones_own_question() -> None:
 @isolated
 @pytest.mark.scenario
 def test_a_pi_that_is_there_and_not_heard_speaks_against_the_network() -> None:
-    with switch_with_boards() as boards, open_door(boards[PI]):
+    with switch_with_boards() as boards, open_proxy(boards[PI]):
         alone = json.loads(discover("--json", "--seconds", "0.5").stdout)
         box = service("_ssh._tcp", "box", "box", BOX)
         with announced(boards[BOX], BOX, box):

@@ -57,7 +57,7 @@ def list_runs(stage, names):
     return {line for text in lines for line in text.splitlines() if "rehears" not in line}
 
 
-def hears_the_door(stage, word):
+def hears_the_proxy(stage, word):
     publish = ("podman", "exec", "listener", "mosquitto_pub", "-h", OLD_ADDRESS, "-t", "door", "-m", word)
     stage.pi(OLD_PI).run(*publish, check=False)
     return f"door {word}" in stage.picluster("logs", "listener").text
@@ -72,10 +72,10 @@ def bring(stage, app, node):
 def change_the_address_under_a_listener(stage):
     bring(stage, "mqtt", next(node for node in home.read_keys(stage)["apps"]["mqtt"]["nodes"] if node != OLD_PI))
     bring(stage, "listener", OLD_PI)
-    stage.until(lambda: hears_the_door(stage, "first"), "the listener hears", 60.0)
+    stage.until(lambda: hears_the_proxy(stage, "first"), "the listener hears", 60.0)
     for word, line in (("returned", f"float {OLD_ADDRESS} --undo"), ("floated", f"float {OLD_ADDRESS}")):
         type_command(stage, line)
-        stage.until(lambda word=word: hears_the_door(stage, word), f"the listener hears after {line}", 30.0)
+        stage.until(lambda word=word: hears_the_proxy(stage, word), f"the listener hears after {line}", 30.0)
 
 
 def edit_beside_the_proxy(stage):

@@ -18,7 +18,7 @@ from picluster.inventory.site_users import format_userlist, parse_users
 from tests.apps.routes.homes import CARRIED, CLOSED, FRIEND, MACHINE, STRICTER, Home, format_labels, inspected, router
 from tests.own_network import outside
 from tests.patience import until
-from tests.sites.door import INVENTORY, Door, named_program, nodes, visit
+from tests.sites.reverse_proxy import INVENTORY, ReverseProxy, named_program, nodes, visit
 
 pytestmark = [pytest.mark.machine, pytest.mark.rare, pytest.mark.needs("root", "haproxy")]
 
@@ -149,7 +149,7 @@ def compare(program, home, equal_cases, folder):
     assert [
         decision.describe() for decision in plan.decisions if not decision.is_new_site and decision.route not in plan.routes
     ] == []
-    door = Door(folder, plan.sections)
+    door = ReverseProxy(folder, plan.sections)
     for file, text in plan.secrets.items():
         if file.suffix == ".htpasswd":
             (folder / f"users/{file.stem}.cfg").write_text(format_userlist(file.stem, parse_users(text, "")))

@@ -1,4 +1,4 @@
-"""The front door beside a container of Docker that has its ports on one Pi, and after that has gone."""
+"""The reverse proxy beside a container of Docker that has its ports on one Pi, and after that has gone."""
 
 import re
 from contextlib import suppress
@@ -17,7 +17,7 @@ from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.stage import refused
 from tests.no_reboot import expect_apart
 from tests.own_network import outside
-from tests.sites.door import visit
+from tests.sites.reverse_proxy import visit
 
 pytestmark = pytest.mark.rare
 

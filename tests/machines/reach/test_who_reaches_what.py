@@ -175,7 +175,7 @@ class Judge:
             self.differences.setdefault(text, []).append(f"{moment} {nodes}")
 
     def try_placements(self, moment, placements):
-        """The front door moves with the wiki, and the app in the Pi's network with the callers."""
+        """The reverse proxy moves with the wiki, and the app in the Pi's network with the callers."""
         for wiki_node, other_node in placements:
             for name, node in (("wiki", wiki_node), ("web", wiki_node), ("friend", other_node), ("house", other_node)):
                 self.home.move(name, node)

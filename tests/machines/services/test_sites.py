@@ -1,4 +1,4 @@
-"""One front door: a person adds a site and opens it by its name, while Pis go on standby and lose their power."""
+"""One reverse proxy: a person adds a site and opens it by its name, while Pis go on standby and lose their power."""
 
 import base64
 import http.client

@@ -45,7 +45,7 @@ def test_the_address_of_the_bridge_does_not_make_one_machine_of_three(holder):
     services += [replace(agent("home", name, ""), addresses=(GATEWAY, address(name))) for name in NAMES]
     hosts = merge_into_hosts(services, [Neighbour(IPv4Address(FLOATING), mac(holder))])
     assert [(host.name, host.addresses) for host in hosts] == [(name, (address(name),)) for name in NAMES]
-    evidence = replace(HEALTHY, network=replace(HEALTHY.network, hosts=hosts, open_doors=frozenset({FLOATING})))
+    evidence = replace(HEALTHY, network=replace(HEALTHY.network, hosts=hosts, ssh_addresses=frozenset({FLOATING})))
     assert list(network_checks.check_mdns(evidence)) == list(network_checks.check_mdns(HEALTHY))
 
 

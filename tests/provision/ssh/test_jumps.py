@@ -55,13 +55,13 @@ def through(tmp_path: Path, sshd: Sshd, jump_host: Sshd, known: str, jumps: str 
     return admitted(Controller(own, configuration=UserSshConfig.load(tmp_path / "config", tmp_path / "none")), sshd)
 
 
-def known_as_door(jump_host: Sshd) -> str:
+def known_as_proxy(jump_host: Sshd) -> str:
     """A line of ~/.ssh/known_hosts."""
     return f"[127.0.0.1]:{jump_host.port} {jump_host.host_keys['ssh-ed25519'].text}\n"
 
 
 def test_a_jump_host_of_the_users(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -> None:
-    controller = through(tmp_path, sshd, jump_host, known_as_door(jump_host))
+    controller = through(tmp_path, sshd, jump_host, known_as_proxy(jump_host))
     shell = controller.connect(sshd.port, patience=HASTE)
     said: list[str] = []
     blob = Blob(bytes(range(256)) * 4096)
@@ -76,14 +76,14 @@ def test_a_jump_host_of_the_users(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -
 
 
 def test_a_jump_host_that_finds_nobody(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -> None:
-    controller, port = through(tmp_path, sshd, jump_host, known_as_door(jump_host)), free_port()
+    controller, port = through(tmp_path, sshd, jump_host, known_as_proxy(jump_host)), free_port()
     told = rf"the jump host door found no SSH server at 127\.0\.0\.1 port {port}; check that it is powered on"
     assert re.search(told, controller.why_not(port))
 
 
 @pytest.mark.timed
 def test_a_jump_host_that_gets_no_answer(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -> None:
-    controller = through(tmp_path, sshd, jump_host, known_as_door(jump_host))
+    controller = through(tmp_path, sshd, jump_host, known_as_proxy(jump_host))
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, ExitStack() as waiting:
         for _ in range(4):  # more than wait in line: the kernel drops who comes then, as if nobody were there
             caller = waiting.enter_context(socket.socket())
@@ -95,14 +95,14 @@ def test_a_jump_host_that_gets_no_answer(tmp_path: Path, sshd: Sshd, jump_host: 
 
 def test_a_jump_host_that_may_not_lead_on(tmp_path: Path, sshd: Sshd) -> None:
     with running(more="AllowTcpForwarding no\n") as jump_host:
-        controller = through(tmp_path, sshd, jump_host, known_as_door(jump_host))
+        controller = through(tmp_path, sshd, jump_host, known_as_proxy(jump_host))
         said = controller.why_not(sshd.port)
     assert re.search("the jump host door does not forward to .*: see AllowTcpForwarding", said)
 
 
 def test_a_jump_host_that_is_not_there(tmp_path: Path, sshd: Sshd) -> None:
     with running() as jump_host:
-        controller = through(tmp_path, sshd, jump_host, known_as_door(jump_host))
+        controller = through(tmp_path, sshd, jump_host, known_as_proxy(jump_host))
     said = controller.why_not(sshd.port)
     assert re.search("cannot log in to the jump host: .* refused the connection: the machine is up", said)
 

@@ -253,7 +253,7 @@ def test_an_app_adopts_what_it_had_in_a_volume_of_its_image():
     )
 
 
-def test_a_port_for_the_front_door_is_closed_to_others_before_the_container_starts():
+def test_a_port_for_the_reverse_proxy_is_closed_to_others_before_the_container_starts():
     container = replace(SERVICE.container, door="192.0.2.9", door_ports=(80,))
     unit = format_container_unit(replace(SERVICE, container=container), container, READY.number)
     assert settings_of(unit).proxy_address == "192.0.2.9"

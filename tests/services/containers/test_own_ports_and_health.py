@@ -33,7 +33,7 @@ def test_two_containers_have_one_port_at_their_own_addresses():
         load(text + at("old", 62, 'ports = ["3000"]'), "home.toml")
 
 
-def test_the_front_door_leaves_port_80_of_another_address_alone():
+def test_the_reverse_proxy_leaves_port_80_of_another_address_alone():
     site = '[addresses.web]\naddress = "192.168.1.200"\n[sites."news.home"]\nservice = "news"\n'
     door = load(HOME + at("news", 60, 'ports = ["80:8080"]', 'ports_at = "address"') + site, "home.toml").services[-1]
     binds = [line.split()[1] for _, text in door.made_files for line in text.splitlines() if line.startswith("    bind ")]
@@ -50,7 +50,7 @@ sys.exit(waiting.wait())
 
 
 @pytest.mark.needs("root", "unshare")
-def test_a_container_waits_until_the_front_door_has_left_its_port(tmp_path):
+def test_a_container_waits_until_the_reverse_proxy_has_left_its_port(tmp_path):
     script = StepScript(tmp_path)
     script.stand_in("podman")
     unit = script.redirect(unit_of(f'{APP}ports = ["80"]\nports_at = "address"', "id")).replace("/usr/bin/podman", "podman")

@@ -287,7 +287,7 @@ def test_a_bridge_of_the_owner_lets_no_visitor_in(house):
     assert house.ask("visitor", 53) == "TimeoutError"
 
 
-def test_the_front_door_of_an_old_pi_has_the_senders_of_its_proxy(house):
+def test_the_reverse_proxy_of_an_old_pi_has_the_senders_of_its_proxy(house):
     house.serve("pi1", "0.0.0.0", 443)
     house.place("pi1", "pi2")
     site = '[addresses.web]\naddress = "192.168.1.60"\n[sites."nas.home"]\nto = "192.168.1.4:80"\n'

@@ -17,7 +17,7 @@ from picluster.sites.acme.settings import LETS_ENCRYPT, Domain
 
 HOUR_S, DAY_S, NOW_S = 3_600, 86_400, 2_000_000_000
 DOMAIN = Domain("example.org", ("*.example.org",), "desec", "me@example.org")
-HOLDER = RenewalView("pi1", holds_door=True, peers=(("pi2", 7658),))
+HOLDER = RenewalView("pi1", holds_proxy=True, peers=(("pi2", 7658),))
 SILENT, REFUSED, FULL = PiclusterError("no answer"), PiclusterError("wrong token"), OSError(errno.ENOSPC, "card full")
 
 
@@ -80,7 +80,7 @@ REQUESTS = {
     "no certificate": ({}, [0]),
     "a third is left": ({"history": with_days_left(30)}, [0]),
     "more is left": ({"history": with_days_left(31)}, []),
-    "not the holder": ({"view": replace(HOLDER, holds_door=False)}, []),
+    "not the holder": ({"view": replace(HOLDER, holds_proxy=False)}, []),
     "no agent": ({"view": SILENT}, []),
     "another node has one": ({"peer": saying(FRESH)}, []),
     "another node is getting one": ({"peer": saying(CertificateHistory(), requesting=True)}, []),
@@ -101,7 +101,7 @@ def test_when_a_node_requests(situation, times_s):
     [
         ({"history": FRESH}, [0, 60]),
         ({"history": FRESH, "peer": SILENT}, [0, 3, 59]),
-        ({"view": replace(HOLDER, holds_door=False)}, [0, 3, 59]),
+        ({"view": replace(HOLDER, holds_proxy=False)}, [0, 3, 59]),
     ],
 )
 def test_nodes_talk_more_often_while_something_is_missing(situation, times_s):

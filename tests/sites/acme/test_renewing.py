@@ -1,4 +1,4 @@
-"""Three nodes with the real lego, pebble and HAProxy. The test says who holds the front door, and what time it is."""
+"""Three nodes with the real lego, pebble and HAProxy. The test says who holds the reverse proxy, and what time it is."""
 
 import http.client
 import json
@@ -21,8 +21,8 @@ from picluster.sites.acme.system.certificate_store import CertificateStore
 from picluster.sites.system.served_certificates import fetch_served_certificates
 from picluster.volumes.system.certificate import make_certificate
 from picluster.volumes.system.replication_channel import ReplicationServer
-from tests.sites.door import INVENTORY, NODES, Door, nodes
 from tests.sites.public import DOMAIN, authority
+from tests.sites.reverse_proxy import INVENTORY, NODES, ReverseProxy, nodes
 
 pytestmark = [pytest.mark.scenario, pytest.mark.needs("root", "haproxy", "lego", "pebble", "openssl")]
 
@@ -36,8 +36,8 @@ DAY_S = 86_400
 class Cluster:
     """pi3 has the HAProxy that visitors reach."""
 
-    def __init__(self, directory, ca, door):
-        self.directory, self.door, self.holder, self.later_s, self.alive = directory, door, "pi1", 0.0, {}
+    def __init__(self, directory, ca, reverse_proxy):
+        self.directory, self.reverse_proxy, self.holder, self.later_s, self.alive = directory, reverse_proxy, "pi1", 0.0, {}
         members = "".join(f"[nodes.{name}]\n" for name in NODES)
         inventory = load(INVENTORY + SITES + ca.section + OWN_RESOLVER_ONLY + members, "home.toml")
         [service] = [service for service in inventory.services if service.name == SERVICE]
@@ -50,7 +50,7 @@ class Cluster:
         for path in (state, served):
             path.mkdir(exist_ok=True)
         (self.directory / f"{DOMAIN}.env").write_text(credentials)
-        store = CertificateStore(state, served, self.door.reload if name == "pi3" else lambda: None)
+        store = CertificateStore(state, served, self.reverse_proxy.reload if name == "pi3" else lambda: None)
         clocks = (lambda: time.time() + self.later_s, lambda: self.later_s)
         [renewer] = create_renewers(self.settings, self.directory, state, store, partial(self.view, name), *clocks)
         self.alive[name] = renewer, ReplicationServer(0, self.directory / PEER_KEY, partial(answer_peer, [renewer]))
@@ -80,16 +80,16 @@ def world(tmp_path):
         stack.enter_context(network.enter())
         stack.enter_context(nodes())
         ca = stack.enter_context(authority(tmp_path))
-        cluster = Cluster(tmp_path, ca, stack.enter_context(Door(tmp_path, SITES + ca.section).open()))
+        cluster = Cluster(tmp_path, ca, stack.enter_context(ReverseProxy(tmp_path, SITES + ca.section).open()))
         for name in NODES:
             stack.callback(cluster.stop, name)
         yield cluster, ca
 
 
-def serial(door, root):
+def serial(reverse_proxy, root):
     """Of the certificate with which a visitor opens the site, who trusts only this root."""
     with closing(http.client.HTTPConnection(SITE)) as visit:
-        plain = socket.create_connection(("127.0.0.1", door.port + 1), 60)
+        plain = socket.create_connection(("127.0.0.1", reverse_proxy.port + 1), 60)
         try:
             visit.sock = ssl.create_default_context(cadata=root).wrap_socket(plain, server_hostname=SITE)
         except ssl.SSLError:
@@ -102,33 +102,33 @@ def serial(door, root):
 
 def test_one_node_renews_all_serve_and_another_goes_on_when_it_dies(world, capsys):
     cluster, ca = world
-    door, root, wrong = cluster.door, ca.root(), "d3JvbmcgdG9rZW4="
+    reverse_proxy, root, wrong = cluster.reverse_proxy, ca.root(), "d3JvbmcgdG9rZW4="
     for name in NODES:
         cluster.start(name, ca.credentials(wrong))
     [note] = cluster.after()
     assert note.startswith(f"no certificate for {DOMAIN}: rfc2136: "), note
-    assert fetch_served_certificates("127.0.0.1", [SITE], door.port + 1) == {SITE: ""}
+    assert fetch_served_certificates("127.0.0.1", [SITE], reverse_proxy.port + 1) == {SITE: ""}
     cluster.holder = "pi2"
     assert cluster.after() == {note}
     assert capsys.readouterr().err.count("requesting a certificate") == 1, "the next holder keeps the pause"
 
-    with door.visited() as answers:
+    with reverse_proxy.visited() as answers:
         for name in NODES:
             cluster.start(name, ca.credentials())
         assert cluster.after() == {""}, "a corrected token is tried at once"
-        door.until(lambda: serial(door, root), "HAProxy has the certificate")
-        first = serial(door, root)
-        assert fetch_served_certificates("127.0.0.1", [SITE], door.port + 1)[SITE].names == (f"*.{DOMAIN}",)
+        reverse_proxy.until(lambda: serial(reverse_proxy, root), "HAProxy has the certificate")
+        first = serial(reverse_proxy, root)
+        assert fetch_served_certificates("127.0.0.1", [SITE], reverse_proxy.port + 1)[SITE].names == (f"*.{DOMAIN}",)
         assert (cluster.after(59 * DAY_S), ca.issued) == ({""}, 1)
 
         cluster.stop("pi2")
         cluster.holder, ca.names.refusing = "pi1", True
         [note] = cluster.after(2 * DAY_S)
         assert note.startswith(f"{DOMAIN} was not renewed: rfc2136: ")
-        assert serial(door, root) == first
+        assert serial(reverse_proxy, root) == first
         ca.names.refusing = False
         cluster.after(600)
-        door.until(lambda: serial(door, root) not in (first, None), "HAProxy has the new one")
+        reverse_proxy.until(lambda: serial(reverse_proxy, root) not in (first, None), "HAProxy has the new one")
     assert {status for status, _ in answers} == {200}
 
     cluster.later_s, cluster.holder = 3 * EXCHANGE_S, "pi2"  # pebble's clock has not moved

@@ -25,7 +25,7 @@ def inventory(tmp_path, monkeypatch):
     return path
 
 
-def test_the_front_door_has_the_page_and_each_root(tmp_path):
+def test_the_reverse_proxy_has_the_page_and_each_root(tmp_path):
     house, sites = SiteCertificates(tmp_path, "home"), ["photos.home", "nas.lan", "shop.example.com"]
     assert list_served_files(sites[2:]) == {}
     house.refresh(sites[:2], lambda _: None)
@@ -41,7 +41,7 @@ def test_the_front_door_has_the_page_and_each_root(tmp_path):
     assert all(root.fingerprint in page for root in house.read_roots().values())
 
 
-def test_the_front_door_has_them_also_where_all_certificates_are_from_elsewhere(tmp_path):
+def test_the_reverse_proxy_has_them_also_where_all_certificates_are_from_elsewhere(tmp_path):
     """Its configuration names the files."""
     elsewhere, house = tmp_path / "elsewhere", tmp_path / "house"
     for place in (elsewhere, house / "sites"):

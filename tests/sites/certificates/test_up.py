@@ -19,7 +19,7 @@ from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.sites.commands.site_certificates import list_https_sites, open_site_certificates
 from tests.cli.dry_runs import read_files
-from tests.sites.door import Door, nodes
+from tests.sites.reverse_proxy import ReverseProxy, nodes
 
 TEXT = """
 [cluster]
@@ -87,10 +87,10 @@ def test_haproxy_answers_with_it(path, tmp_path):
     house = open_site_certificates(path, inventory)
     house.refresh(list_https_sites(inventory), lambda _: None)
     (tmp_path / "door").mkdir()
-    door = Door(tmp_path / "door")
-    shutil.copy(path.with_suffix(".secrets") / "sites/photos.home.pem", door.directory / "sites")
+    reverse_proxy = ReverseProxy(tmp_path / "door")
+    shutil.copy(path.with_suffix(".secrets") / "sites/photos.home.pem", reverse_proxy.directory / "sites")
     context = ssl.create_default_context(cadata=house.read_root_pem("home"))
-    with nodes(), door.open(), socket.create_connection(("127.0.0.1", door.port + 1), 20) as plain:
+    with nodes(), reverse_proxy.open(), socket.create_connection(("127.0.0.1", reverse_proxy.port + 1), 20) as plain:
         connection = http.client.HTTPConnection("photos.home")
         connection.sock = context.wrap_socket(plain, server_hostname="photos.home")
         connection.request("GET", "/")

@@ -67,7 +67,7 @@ class Pi:
         rules.write_text(rules.read_text().replace('"picluster"', f'"{self.name}"'))
         self.unit, self.stack = scripts.redirect(unit).replace("%i", self.name), stack
         with self.network.enter():
-            self.door = stack.enter_context(socket.create_server(("", 80)))
+            self.reverse_proxy = stack.enter_context(socket.create_server(("", 80)))
             only_neighbours = ["--local-service", "--bind-dynamic", "--no-resolv", f"--host-record=nas.home,{WEB}"]
             dnsmasq = subprocess.Popen(["dnsmasq", "-k", "--conf-file=/dev/null", "--pid-file", *only_neighbours])
         stack.enter_context(dnsmasq)
@@ -147,7 +147,7 @@ def test_a_phone_reaches_names_sites_and_the_home_through_whichever_pi_has_the_a
             gate = stack.enter_context(closing(Gate()))
             gate.cover(*(inventory.configuration.find_address(name) for name in ("web", "dns")))
         assert resolves(phone, configuration, 20)
-        assert visitor(phone, WEB, pi1.door) == device.address
+        assert visitor(phone, WEB, pi1.reverse_proxy) == device.address
         assert visitor(phone, SWITCH, printer) == VPN
 
         switch.down("pi1")
@@ -155,7 +155,7 @@ def test_a_phone_reaches_names_sites_and_the_home_through_whichever_pi_has_the_a
         run(router, "ip", "neighbour", "flush", "all")
         run(NetworkNamespace.current(), "ip", "neighbour", "flush", "all")
         until(lambda: resolves(phone, configuration), "the tunnel works again, to a DNS server on the same Pi", 90)
-        assert visitor(phone, WEB, pi2.door) == device.address
+        assert visitor(phone, WEB, pi2.reverse_proxy) == device.address
         assert visitor(phone, SWITCH, printer) == VPN
 
         pi2.reload(remove_device_section(add_device_section(server, device, keys), "phone"))

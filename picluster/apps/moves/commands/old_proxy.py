@@ -1,4 +1,4 @@
-"""Hands ports 80 and 443 of a Pi from the proxy of Docker's apps to the front door, and back.
+"""Hands ports 80 and 443 of a Pi from the proxy of Docker's apps to the cluster's reverse proxy, and back.
 
 Each script can be repeated after an interruption. `picluster.sites.taken_ports` explains the stamp.
 """
@@ -26,9 +26,9 @@ from picluster.services.old_addresses.ports import find_given_up_address
 GroupMember = tuple[AppSource, DockerHost, OldProject]
 """An app that moves, with its Docker host and its project there."""
 
-FRONT_DOOR = "front-door"
+REVERSE_PROXY = "front-door"
 UNIT = "haproxy.service"
-STAMP = ports_stamp_path(FRONT_DOOR)
+STAMP = ports_stamp_path(REVERSE_PROXY)
 """The file that says that Docker has the ports. Beside it is a note for each stopped proxy, which has the container's name
 after a dot, and contains its restart policy."""
 PRINT_ADDRESSES = 'set -- $SSH_CONNECTION; echo "$3"; hostname -I 2>/dev/null || :'
@@ -44,8 +44,8 @@ docker start "$2"
 docker update --restart="$(cat "$1.$2")" "$2"
 rm "$1.$2"
 """
-OPEN_DOOR = f': >"$1" && sync "$1" && systemctl start {UNIT}'
-CLOSE_DOOR = f"""set -e
+START_HAPROXY = f': >"$1" && sync "$1" && systemctl start {UNIT}'
+STOP_HAPROXY = f"""set -e
 [ -s "$1" ] || {{ echo 'Docker has its ports' >"$1"; sync "$1"; }}
 turn=0
 while [ $((turn += 1)) -le 100 ] && [ -n "$(ip -oneline address show to "$2")" ]; do sleep 0.2; done
@@ -71,7 +71,7 @@ def group_apps_behind_retiring_proxies(inventory: Inventory, members: Sequence[G
 
     These apps have to move together, since their host names lead to that proxy.
     """
-    on_pis = [member for member in members if _has_front_door(member[1], inventory)]
+    on_pis = [member for member in members if _has_reverse_proxy(member[1], inventory)]
     return [decision.list_apps_behind() for _, decision in _read_proxy_decisions(inventory, on_pis) if decision.frees_ports]
 
 
@@ -92,7 +92,8 @@ class OldProxy:
         return [line for _, decision in self._decisions for line in decision.describe_move()]
 
     def describe_return(self) -> list[str]:
-        """Return lines that announce, before an export, where Docker gets ports 80 and 443 back from the front door."""
+        """Return lines that announce, before an export, where Docker gets ports 80 and 443 back from the cluster's reverse
+        proxy."""
         return [line for _, decision in self._decisions for line in decision.describe_return()]
 
     def describe_export(self) -> list[str]:
@@ -104,11 +105,12 @@ class OldProxy:
         ]
 
     def retire(self) -> list[str]:
-        """Stop each proxy that no route needs any more, start the front door in its place, and return lines about that.
+        """Stop each proxy that no route needs any more, start the cluster's reverse proxy in its place, and return lines
+        about that.
 
         Call this when the apps have stopped under Docker. A proxy that `bring_back` has restarted is stopped too. Hosts
-        whose proxy ran are remembered, so that `bring_back` can undo this. Raises PiclusterError if the front door does not
-        start.
+        whose proxy ran are remembered, so that `bring_back` can undo this. Raises PiclusterError if the cluster's reverse
+        proxy does not start.
         """
         lines = []
         for host, decision in self._decisions:
@@ -124,11 +126,11 @@ class OldProxy:
             for proxy in (proxy for proxy in decision.proxies if proxy.name in restart_policies):
                 host.run_script(STOP_PROXY, STAMP, proxy.name, restart_policies[proxy.name])
             try:
-                if decision.has_door:
-                    host.run_script(OPEN_DOOR, STAMP)
+                if decision.runs_haproxy:
+                    host.run_script(START_HAPROXY, STAMP)
             except PiclusterError as error:
                 raise PiclusterError(
-                    f"the reverse proxy failed to start {error}. See picluster logs {FRONT_DOOR}"
+                    f"the reverse proxy failed to start {error}. See picluster logs {REVERSE_PROXY}"
                 ) from error
             if decision.proxies and is_running:
                 lines.append(
@@ -137,7 +139,7 @@ class OldProxy:
         return lines
 
     def bring_back(self) -> list[str]:
-        """Stop the host's front door and restart Docker's proxy, if the apps need its ports. Return lines about that.
+        """Stop the host's reverse proxy and restart Docker's proxy, if the apps need its ports. Return lines about that.
 
         Call this before the apps start under Docker. A proxy that `retire` has stopped is always restarted. Hosts whose
         proxy was stopped are remembered, so that `retire` can undo this. Hosts that are no nodes are skipped.
@@ -152,8 +154,8 @@ class OldProxy:
             self._hosts_with_stopped_proxy.discard(host.name)
             if was_stopped:
                 self._hosts_with_restarted_proxy.add(host.name)
-            if decision.has_door:
-                host.run_script(CLOSE_DOOR, STAMP, find_sites_address(decision.inventory))
+            if decision.runs_haproxy:
+                host.run_script(STOP_HAPROXY, STAMP, find_sites_address(decision.inventory))
             for proxy in decision.proxies:
                 host.run_script(START_PROXY, STAMP, proxy.name)
             if decision.proxies and was_stopped:
@@ -161,10 +163,10 @@ class OldProxy:
         return lines
 
 
-def _has_front_door(host: DockerHost, inventory: Inventory) -> bool:
-    """Return whether the Docker host is a node on which the front door may run."""
-    doors = (service for service in inventory.services if service.answers_at)
-    return any(node.name == host.node for door in doors for node in inventory.candidates(door))
+def _has_reverse_proxy(host: DockerHost, inventory: Inventory) -> bool:
+    """Return whether the Docker host is a node on which the cluster's reverse proxy may run."""
+    reverse_proxies = (service for service in inventory.services if service.answers_at)
+    return any(node.name == host.node for reverse_proxy in reverse_proxies for node in inventory.candidates(reverse_proxy))
 
 
 def _read_proxy_decisions(inventory: Inventory, members: Sequence[GroupMember]) -> list[tuple[DockerHost, ProxyDecision]]:
@@ -185,18 +187,18 @@ def _read_proxy_decision(inventory: Inventory, host: DockerHost, apps_by_contain
     """
     projects = host.read_projects()
     retired_names = host.run_script(LIST_RETIRED, STAMP).split() if host.node else []
-    has_door = _has_front_door(host, inventory)
+    runs_haproxy = _has_reverse_proxy(host, inventory)
     proxies = [
         container
         for project in projects
         for container in project.containers
         if container.name not in apps_by_container and (container.is_running or container.name in retired_names)
-        if publishes_web_ports(container) or (is_label_proxy(container) and (container.host_network or not has_door))
+        if publishes_web_ports(container) or (is_label_proxy(container) and (container.host_network or not runs_haproxy))
     ]
     address = find_machine_address(host, inventory)
     read_files = cache(host.read_files)
     routes = read_old_routes(projects, read_files, address) if any(map(is_label_proxy, proxies)) else []
     doubt = next(filter(None, (find_reason_to_keep_proxy(proxy, read_files, address) for proxy in proxies)), "")
     return ProxyDecision(
-        inventory, host.node or host.name, address, has_door, projects, routes, apps_by_container, proxies, doubt
+        inventory, host.node or host.name, address, runs_haproxy, projects, routes, apps_by_container, proxies, doubt
     )

@@ -271,10 +271,11 @@ class Move:
                     yield from self._list_site_entrances(apps.get(site.service or "", ""), site, route, machine)
 
     def _list_site_entrances(self, app: str, site: VisitedSite, route: Route, machine: Machine) -> Iterator[Entrance]:
-        """Yield the HTTP and HTTPS entrances of one site, each with its address at Docker's proxy and at the front door."""
+        """Yield the HTTP and HTTPS entrances of one site, each with its address at Docker's proxy and at the cluster's
+        reverse proxy."""
         path = site.path.removesuffix(EXACT) or "/"
         if path == "/" and any(is_pihole(service) for service in self.inventory.services if service.name == site.service):
-            path = "/admin/"  # the front door redirects there, where Pi-hole itself refuses
+            path = "/admin/"  # the cluster's reverse proxy redirects there, where Pi-hole itself refuses
         published = [port for container in machine.containers if is_label_proxy(container) for port in container.published]
         for scheme in ("https",) if route.access.is_https_only else SCHEMES:
             number = SCHEMES[scheme]

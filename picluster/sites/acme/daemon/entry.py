@@ -145,7 +145,7 @@ def _load_history(store: CertificateStore, domain: str) -> CertificateHistory:
 
 
 def _fetch_cluster_view(settings: Settings) -> RenewalView:
-    """Ask the local agent which other members are alive, and whether this node holds the front door's address."""
+    """Ask the local agent which other members are alive, and whether this node holds the reverse proxy's address."""
     status = fetch_local_status(AGENT_DIRECTORY)
     ports = {member.name: member.port for member in settings.members if member.name != status.node}
     live_nodes = (

@@ -37,7 +37,7 @@ class RenewalView:
     """The cluster, as this node's agent sees it."""
 
     node: str
-    holds_door: bool
+    holds_proxy: bool
     peers: tuple[tuple[str, int], ...]
     """Address and port of the other members that are alive."""
 
@@ -102,7 +102,7 @@ class Renewer:
         if self._dependencies.monotonic_s() < self._last_exchange_s + (URGENT_EXCHANGE_S if is_urgent else EXCHANGE_S):
             return
         view = self._exchange_histories()
-        if self._save_history() and view is not None and view.holds_door and self._may_request():
+        if self._save_history() and view is not None and view.holds_proxy and self._may_request():
             self._request_certificate(view.node)
 
     def _may_request(self) -> bool:

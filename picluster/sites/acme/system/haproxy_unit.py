@@ -6,7 +6,7 @@ from picluster.core.portable.processes import capture
 
 UNIT = "haproxy.service"
 NOT_INSTALLED = 5
-"""The exit code of systemctl on a node that is no candidate of the front door."""
+"""The exit code of systemctl on a node that is no candidate of the reverse proxy."""
 RELOAD_TIMEOUT_S = 120.0
 
 

@@ -25,7 +25,7 @@ from picluster.sites.system.haproxy_responder import open_dns_socket, serve
 
 NODES = {"pi1": "127.0.0.11", "pi2": "127.0.0.12", "pi3": "127.0.0.13"}
 FLOATING = "127.0.0.50"
-"""The door has this address as well. Only tests of the door use it."""
+"""The proxy has this address as well. Only tests of the proxy use it."""
 AGENT_PORT, WEB_PORT = 7656, 8000
 PORTS = itertools.count(20_000, 2)
 """Two for each HAProxy. The kernel gives clients none of these, so nobody else has them in the network of the tests."""
@@ -92,7 +92,7 @@ class Node:
         self._agent.join()
 
 
-class Door:
+class ReverseProxy:
     """HAProxy on this machine."""
 
     def __init__(self, directory, more="", moved=None, *, addresses=True):
