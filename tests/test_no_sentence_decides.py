@@ -16,7 +16,7 @@ ROOT = Path(picluster.__file__).parent
 READS_OLD_NOTES = "core/conditions/notes.py"
 WITHOUT_REPORTS = ("cards/", "jobs/", "provision/")
 """Their notes are no reports of the cluster. Sentences of reports are still refused there."""
-FIELDS = {"note", "notice", "notices", "hindrance", "cure", "advice"}
+FIELDS = {"note", "notice", "notices", "hindrance", "cure", "fix", "advice"}
 TEXT_OF = {"event", "condition", "found", "problem", "alert", "finding"}
 SEARCHES = {"startswith", "endswith", "partition", "rpartition", "split", "find", "index", "removeprefix", "removesuffix"}
 FUNCTIONS = (ast.FunctionDef, ast.Lambda)

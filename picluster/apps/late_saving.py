@@ -30,7 +30,7 @@ class ProgramSettings:
 
 
 def describe_late_saving(program: ProgramSettings) -> str:
-    """Describe how rarely the program saves its data and which setting cures that; or return "" if no such risk is
+    """Describe how rarely the program saves its data and which setting fixes that; or return "" if no such risk is
     known."""
     name = find_known_image(program.image).section or program_of(program.image)
     if name == "mosquitto":
@@ -63,7 +63,7 @@ def _describe_mosquitto_saving(program: ProgramSettings) -> str:
 def _describe_redis_saving(program: ProgramSettings) -> str:
     """Return a warning if Redis or a fork saves too rarely, or "" if it saves in time or is set up as a cache.
 
-    The cure is not `appendonly yes`: a server that is restarted with it ignores the data in its dump.rdb.
+    The fix is not `appendonly yes`: a server that is restarted with it ignores the data in its dump.rdb.
     """
     variables = program.environment.items()
     command_line = " ".join(["", *program.command, *(value for name, value in variables if name.endswith(FLAG_VARIABLES))])

@@ -96,7 +96,7 @@ class PlaceRecord:
     share: int = 0
     """The number of shares of the repository's data that were checked so far."""
     damage: str = ""
-    """A sentence that says what is wrong with the repository and how to cure it, or an empty string."""
+    """A sentence that says what is wrong with the repository and how to fix it, or an empty string."""
 
 
 @frozen_dataclass

@@ -99,7 +99,7 @@ def is_move_possible(snapshot: ClusterSnapshot, move: PlannedMove) -> bool:
 def describe_imbalance(snapshot: ClusterSnapshot) -> str:
     """Say which node runs too many apps and which too few. Return "" unless a move would help.
 
-    While a node is away, the cure is to bring it back.
+    While a node is away, the fix is to bring it back.
     """
     moves = plan_moves(snapshot)
     if not moves or any(node.state in (NodeState.SILENT, NodeState.LEFT) for node in snapshot.nodes):

@@ -88,7 +88,7 @@ class AppSource:
     main: str = ""
     """The container that has the app's own name."""
     heaviest: tuple[Weight, str] | None = None
-    """The most severe difference from Docker, with a text on its cause and cure."""
+    """The most severe difference from Docker, with a text on its cause and fix."""
     parts: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The names of its services, by those in the Compose file."""
     origin: str = ""

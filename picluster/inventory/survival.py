@@ -167,7 +167,7 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
 
 
 def _find_space_shortage(services: Sequence[Service]) -> str:
-    """Return cause and cure if a volume is too small for its program to start, or else an empty string."""
+    """Return cause and fix if a volume is too small for its program to start, or else an empty string."""
     for service in services:
         free_mb = required_free_space_mb([service.container.image]) if service.container else 0
         for volume in service.volumes if free_mb else ():
@@ -179,7 +179,7 @@ def _find_space_shortage(services: Sequence[Service]) -> str:
 
 
 def _find_failover_obstacle(inventory: Inventory, services: Sequence[Service]) -> str:
-    """Return why these services cannot fail over and how to cure that, or an empty string if they can. The obstacles are
+    """Return why these services cannot fail over and how to fix that, or an empty string if they can. The obstacles are
     voters that cannot lose one, a service with fewer than two possible hosts, a USB stick, and a database without a volume;
     only the first is named."""
     configuration = inventory.configuration

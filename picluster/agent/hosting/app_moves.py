@@ -1,4 +1,4 @@
-"""Whether an app that fails here should move. A move cures only a fault of the Pi, and it interrupts all parts.
+"""Whether an app that fails here should move. A move fixes only a fault of the Pi, and it interrupts all parts.
 
     a side part fails                       it is restarted in place
     unless it worked on the last Pi,
@@ -177,7 +177,7 @@ class AppMoves:
         return not any(_is_starting(other, reports[other.name], max(LEAST_START_S, other.start_s)) for other in dependencies)
 
     def _cannot_start(self, report: ServiceReport) -> bool:
-        """Tell whether a part that has just come here has failed in a way that no database cures, as by a taken port."""
+        """Tell whether a part that has just come here has failed in a way that no database fixes, as by a taken port."""
         return report.service in self._worked_elsewhere and bool(report.find_reason(Code.ENDED))
 
     def _excuse_early_exit(self, part: Service, reports: Reports) -> ServiceReport | None:

@@ -48,7 +48,7 @@ def list_image_notes(app: str, imported: ConvertedProject, *, is_new: bool) -> I
             yield f"! {app}/{part} needs port {known.setup_port} for its first-time setup, and does not publish it."
 
 
-def drop_cured_notes(notes: Iterable[Mistake], app: AppSource) -> Iterator[Mistake]:
+def drop_fixed_notes(notes: Iterable[Mistake], app: AppSource) -> Iterator[Mistake]:
     """Yield the notes, without those on private ports to which `app` has got a site meanwhile."""
     remaining_keys = {note.key for note in app.changed if note.wrong.startswith(PRIVATE_PORT)}
     return (note for note in notes if not note.wrong.startswith(PRIVATE_PORT) or note.key in remaining_keys)

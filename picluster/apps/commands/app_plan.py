@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import cast
 
-from picluster.apps.commands.app_notes import describe_local_data, drop_cured_notes, list_image_notes, list_seed_notes
+from picluster.apps.commands.app_notes import describe_local_data, drop_fixed_notes, list_image_notes, list_seed_notes
 from picluster.apps.commands.app_placement import (
     choose_address_and_nodes,
     guess_home,
@@ -134,7 +134,7 @@ def plan_app(
         raise PiclusterError(conflict)
     notes += (*(() if facts.origin else describe_links(after, name)), *warn_of_open_links(after, name))
     seed_notes = list_seed_notes(services_named(after, name), path, str(keys["compose"]))
-    imported = replace(imported, changed=(*drop_cured_notes(imported.changed, apps_of(after)[name]), *seed_notes))
+    imported = replace(imported, changed=(*drop_fixed_notes(imported.changed, apps_of(after)[name]), *seed_notes))
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
     return replace(planned, is_keep_chosen="keep" not in presets and not find_earlier_keep(replaced))
 

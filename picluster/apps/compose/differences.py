@@ -69,6 +69,6 @@ class Difference(Enum):
         return self.value[0]
 
     @property
-    def cure(self) -> str:
+    def fix(self) -> str:
         """The sentence that says what the owner can do about the difference."""
         return self.value[1]

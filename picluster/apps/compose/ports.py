@@ -158,7 +158,7 @@ def _is_within_the_machine(host: str) -> bool:
 
 
 def describe_port_clashes(services: Iterable[ServiceDraft]) -> Iterator[str]:
-    """Yield cause and cure for each port that two containers had at different addresses, and would have at one."""
+    """Yield cause and fix for each port that two containers had at different addresses, and would have at one."""
     owners: dict[tuple[str, int | None, str], str] = {}
     for service in services:
         for ports in service.network.unmanaged_ports:

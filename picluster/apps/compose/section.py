@@ -71,10 +71,10 @@ class ConversionNotes:
         self.verdict_warnings += [(weight, f"{problem}. {fix}")] if weight else []
         return self.differences[-1]
 
-    def add_documented_difference(self, path: KeyPath, difference: Difference, cure: str = "") -> None:
-        """Record that one of the deliberate differences from Docker applies at this key. `cure` replaces its usual
+    def add_documented_difference(self, path: KeyPath, difference: Difference, fix: str = "") -> None:
+        """Record that one of the deliberate differences from Docker applies at this key. `fix` replaces its usual
         advice."""
-        self.add_difference(path, difference.description, cure or difference.cure)
+        self.add_difference(path, difference.description, fix or difference.fix)
 
     def _make_note(self, path: KeyPath, problem: str, fix: str) -> Mistake:
         return Mistake(*self.document.locate_key(path), format_key_path(path), problem, fix)

@@ -77,9 +77,9 @@ def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) ->
             continue
         if changes := list(_describe_changes(inventory, old, files)):
             problem = f"{old} responds only while {owner.name} runs" if owner else f"{old} does not fail over"
-            cure = "let it float" if owner else "turn off its machine (unless it is a node) and run"
+            fix = "let it float" if owner else "turn off its machine (unless it is a node) and run"
             tasks[old] = [
-                f"! {problem}. To keep using it on your devices, {cure}: picluster float {old}",
+                f"! {problem}. To keep using it on your devices, {fix}: picluster float {old}",
                 "  Or replace it:",
                 *changes,
                 *describe_closed_ports(inventory, old),

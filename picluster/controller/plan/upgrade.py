@@ -60,7 +60,7 @@ class Upgrade:
         return Report(nodes, time.monotonic() - began_s, progress.standing, (*progress.troubles, *troubles))
 
     def _list_working_services(self, health: ClusterHealth) -> list[Service]:
-        """Those that are down already must not hold up the upgrade, which may be their cure."""
+        """Those that are down already must not hold up the upgrade, which may be their fix."""
         informants = sorted(self._inventory.node_names, key=health.unheard.__contains__) if self._inventory.services else ()
         snapshot = next(filter(None, map(self._cluster.try_snapshot, informants)), None)
         works = observe_containers(snapshot.services if snapshot else ())

@@ -153,10 +153,10 @@ def _check_maintenance(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     if durations_s := {node.name: node.maintenance_s for node in snapshot.nodes if node.maintenance_s is not None}:
         since_s = max(durations_s.values())
         text = describe_maintenance_duration(snapshot.nodes)
-        cure = ("To end it", "picluster maintenance off")
+        fix = ("To end it", "picluster maintenance off")
         is_forgotten = since_s > FORGOTTEN_S
         yield make_condition(
-            ConditionKind.MAINTENANCE, "", text, *cure, is_severe=is_forgotten, since_s=since_s, nodes=tuple(durations_s)
+            ConditionKind.MAINTENANCE, "", text, *fix, is_severe=is_forgotten, since_s=since_s, nodes=tuple(durations_s)
         )
 
 

@@ -58,7 +58,7 @@ class ConditionKind(enum.Enum):
 
 @frozen_dataclass
 class Condition(HasReasons):
-    """One thing that is wrong in a cluster, with its cure."""
+    """One thing that is wrong in a cluster, with its fix."""
 
     kind: ConditionKind
     severity: Severity
@@ -67,7 +67,7 @@ class Condition(HasReasons):
     """The name of the node, address, app or volume. It is empty for the whole cluster."""
     text: str
     advice: str = ""
-    """The cure in words; with a command, the words that lead to it."""
+    """The fix in words; with a command, the words that lead to it."""
     command: str = ""
     since_s: float | None = None
     """How long the condition has lasted, or None if no node knows."""
@@ -89,10 +89,10 @@ class Condition(HasReasons):
         )
 
     @property
-    def cure(self) -> str:
+    def fix(self) -> str:
         """The advice and its command as one text, which is empty if there is neither."""
         return ": ".join(filter(None, (self.advice, self.command)))
 
     def __str__(self) -> str:
-        """Return the problem and its cure. No full stop follows a command, since people copy it."""
-        return f"{self.text}. {self.cure}{'' if self.command else '.'}" if self.cure else self.text
+        """Return the problem and its fix. No full stop follows a command, since people copy it."""
+        return f"{self.text}. {self.fix}{'' if self.command else '.'}" if self.fix else self.text

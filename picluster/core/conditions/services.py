@@ -40,7 +40,7 @@ INFO, WARNING, BAD = Severity
 RECOVER_COMMAND = "picluster recover"
 UP_COMMAND = "picluster up"
 MEMORY_ADVICE = "Lower-priority apps would have to wait. Move an app to another Pi, or use a Pi with more memory"
-CURES = {
+FIXES = {
     Code.DATA_LOST: ("To see what is left", RECOVER_COMMAND),
     Code.NEWEST_DATA_LOST: ("To see what is left", RECOVER_COMMAND),
     Code.DATA_MISSING: ("To see what is left", RECOVER_COMMAND),
@@ -74,8 +74,8 @@ CURES = {
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
 """The advice and command for each reason why a service is unwell. All other reasons point to the service's log."""
-SEE_LOG_CURE = ("See its log", "picluster services logs {part}")
-ENDED_CURE = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_CURE[1])
+SEE_LOG_FIX = ("See its log", "picluster services logs {part}")
+ENDED_FIX = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_FIX[1])
 """A container that is not restarted gets no trial of a fresh layer."""
 COPY_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY)
 SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL, Code.LAYER_LARGE)
@@ -194,22 +194,22 @@ def _check_sites(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
     else:
         text = f"{describe_down_sites(service)}: the reverse proxy on {holder} reaches no instance of {service.name}"
     if own_report and own_report.find_reason(Code.OUTDATED):
-        cure = ("That proxy has missed an update. Run", UP_COMMAND)
+        fix = ("That proxy has missed an update. Run", UP_COMMAND)
     else:
-        cure = choose_cure(failure.reasons if failure else (), service)
+        fix = choose_fix(failure.reasons if failure else (), service)
     is_explained = snapshot.availability_of(service) is Availability.DOWN
-    yield make_condition(ConditionKind.SITE_DOWN, service.app_name, text, *cure, nodes=(holder,), explained=is_explained)
+    yield make_condition(ConditionKind.SITE_DOWN, service.app_name, text, *fix, nodes=(holder,), explained=is_explained)
 
 
 def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> Condition:
     """Return the condition of a service that runs nowhere: either it is starting or stopping, or it is down and needs a
-    cure."""
+    fix."""
     floating = snapshot.find_address(service.address)
     reports = service.nodes
     changing_reports = [report for report in reports if report.state in CHANGING_STATES]
     troubled_reports = [report for report in reports if report.state.is_trouble]
     if changing_reports and not any(floating and report.node == floating.holder for report in troubled_reports):
-        return _build_condition(ConditionKind.SERVICE_CHANGING, service, text, changing_reports, cure=("", ""))
+        return _build_condition(ConditionKind.SERVICE_CHANGING, service, text, changing_reports, fix=("", ""))
     condition = _build_condition(ConditionKind.SERVICE_DOWN, service, text, troubled_reports or reports)
     absent_nodes = [
         node.name
@@ -238,26 +238,26 @@ def _build_condition(
     service: ServiceView,
     text: str,
     reports: Sequence[ServiceNodeView],
-    cure: tuple[str, str] | None = None,
+    fix: tuple[str, str] | None = None,
     *,
     is_severe: bool = False,
 ) -> Condition:
-    """Build a condition of the service from these nodes' reports. Without `cure`, their reasons choose advice and
+    """Build a condition of the service from these nodes' reports. Without `fix`, their reasons choose advice and
     command."""
     reasons = tuple(dict.fromkeys(reason for report in reports for reason in report.reasons))
     since_s = min((report.for_s for report in reports), default=None)
     nodes = tuple(report.node for report in reports)
-    advice, command = cure or choose_cure(reasons, service)
+    advice, command = fix or choose_fix(reasons, service)
     return make_condition(
         kind, service.app_name, text, advice, command, reasons=reasons, is_severe=is_severe, since_s=since_s, nodes=nodes
     )
 
 
-def choose_cure(reasons: Sequence[Reason], service: ServiceView) -> tuple[str, str]:
-    """Return advice and command for the first reason that has a cure, or else those for reading the service's log."""
-    reason = next((reason for reason in reasons if reason.code in CURES), None)
+def choose_fix(reasons: Sequence[Reason], service: ServiceView) -> tuple[str, str]:
+    """Return advice and command for the first reason that has a fix, or else those for reading the service's log."""
+    reason = next((reason for reason in reasons if reason.code in FIXES), None)
     has_ended = service.app and any(cause.code is Code.ENDED for cause in reasons)
-    advice, command = CURES[reason.code] if reason else ENDED_CURE if has_ended else SEE_LOG_CURE
+    advice, command = FIXES[reason.code] if reason else ENDED_FIX if has_ended else SEE_LOG_FIX
     app = service.app_name
     container = f"{app}/{service.name.removeprefix(f'{app}-')}"
     names = {"whole": app, "part": service.name, "container": container, "id": reason.value(1) if reason else ""}
@@ -281,17 +281,15 @@ def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> I
     for volume in dict.fromkeys(cause.value() for cause in reasons if cause.code in SPACE_CODES):
         causes = tuple(cause for cause in reasons if cause.code in SPACE_CODES and cause.value() == volume)
         section = "apps" if volume == service.app else "volumes"
-        cure = advise_on_space(causes[-1], f"{section}.{volume}")  # a large layer is named last, and is the cause
-        yield build(ConditionKind.VOLUME_SPACE, volume, f"{subject}: {describe_reasons(causes)}", *cure, reasons=causes)
+        fix = advise_on_space(causes[-1], f"{section}.{volume}")  # a large layer is named last, and is the cause
+        yield build(ConditionKind.VOLUME_SPACE, volume, f"{subject}: {describe_reasons(causes)}", *fix, reasons=causes)
     if other_reasons := tuple(cause for cause in reasons if cause.code not in SEPARATELY_REPORTED_CODES):
-        cure = (
-            ("", "") if all(cause.code is Code.HANDOVER for cause in other_reasons) else choose_cure(other_reasons, service)
-        )
+        fix = ("", "") if all(cause.code is Code.HANDOVER for cause in other_reasons) else choose_fix(other_reasons, service)
         yield build(
             ConditionKind.SERVICE_WARNING,
             subject,
             f"{subject}: {describe_reasons(other_reasons)}",
-            *cure,
+            *fix,
             reasons=other_reasons,
         )
 
@@ -316,9 +314,9 @@ def _check_rehearsals(service: ServiceView) -> Iterator[Condition]:
             and verdict.proof is Proof.FAILED
         ):
             text = f"{subject}: {verdict.text}"
-            cure = advise_on_failed_rehearsal(service, rehearsal)
+            fix = advise_on_failed_rehearsal(service, rehearsal)
             yield make_condition(
-                ConditionKind.REHEARSAL_FAILED, subject, text, *cure, since_s=rehearsal.since_s, nodes=(rehearsal.node,)
+                ConditionKind.REHEARSAL_FAILED, subject, text, *fix, since_s=rehearsal.since_s, nodes=(rehearsal.node,)
             )
 
 
@@ -367,15 +365,15 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         if takeover.hindrance:
             text = f"{name} cannot fail over: {takeover.hindrance}"
             explained = LAST_MAJORITY in takeover.reasons or bool(takeover.verdict)
-            advice = CURES[Code.NO_SHARE][0] if any(cause.code is Code.NO_SHARE for cause in takeover.reasons) else ""
+            advice = FIXES[Code.NO_SHARE][0] if any(cause.code is Code.NO_SHARE for cause in takeover.reasons) else ""
             condition = make_condition(
                 ConditionKind.NO_SUCCESSOR, name, text, advice, reasons=takeover.reasons, explained=explained
             )
         elif takeover.doubts:
             text = f"{name}: {describe_takeover(takeover)}"
-            cure = CURES.get(takeover.doubts[0].code, ("", ""))
+            fix = FIXES.get(takeover.doubts[0].code, ("", ""))
             condition = make_condition(
-                ConditionKind.SUCCESSOR_DOUBTED, name, text, *cure, reasons=takeover.doubts, nodes=(takeover.successor,)
+                ConditionKind.SUCCESSOR_DOUBTED, name, text, *fix, reasons=takeover.doubts, nodes=(takeover.successor,)
             )
         else:
             continue
@@ -386,7 +384,7 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 def _merge_conditions(parts: Sequence[Condition]) -> Condition:
     """Merge the conditions of an app's parts into one.
 
-    The cure is that of the worst part; among equals, of one that has a reason, since the others may only wait for it.
+    The fix is that of the worst part; among equals, of one that has a reason, since the others may only wait for it.
     """
     worst = min(
         parts, key=lambda part: (part.severity is not BAD, not part.command.startswith(ACCEPT_COMMAND), not part.reasons)

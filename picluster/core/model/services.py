@@ -317,6 +317,7 @@ class Rehearsal:
     lines: tuple[str, ...] = ()
     """The last lines of that service. They may have secrets, so only the record on its node has them."""
     cure: str = ""
+    """How to fix it. Records and JSON have this key."""
     blames_processor: bool = False
     blames_room: bool = False
     """Whether the program has said that space is short. No lack of a network explains that."""

@@ -73,7 +73,7 @@ class Health(enum.Enum):
 
 
 class Availability(enum.Enum):
-    """How far a service does its work. `picluster.core.conditions.services` says why, and what cures it."""
+    """How far a service does its work. `picluster.core.conditions.services` says why, and what fixes it."""
 
     FULL = enum.auto()
     UNWELL_ELSEWHERE = enum.auto()

@@ -70,7 +70,7 @@ def condition_to_finding(condition: Condition, evidence: Evidence, observation: 
     """
     verdict = {Severity.INFO: Verdict.GOOD, Severity.WARNING: Verdict.WARNING, Severity.BAD: Verdict.BAD}[condition.severity]
     command = condition.command
-    if command == "picluster doctor":  # another check has the cure
+    if command == "picluster doctor":  # another check has the fix
         return Finding(verdict, observation or condition.text)
     if evidence.place and command.startswith("picluster "):
         command += f" {evidence.place}" if command == UP_COMMAND else f" -i {evidence.place}"

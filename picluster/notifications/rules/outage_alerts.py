@@ -126,7 +126,7 @@ class Outages:
             excused_s or DOWN_S,
             Severity.BAD,
             "Unless the others can still reach each other, all floating addresses and services are down",
-            f"Check the switch and the Pis' power and cables. {lost.cure}",
+            f"Check the switch and the Pis' power and cables. {lost.fix}",
         )
 
     def generate_alerts(self, with_notifier: Collection[str], wall_s: float) -> Iterator[Alert]:
@@ -151,7 +151,7 @@ class Outages:
                     delay_s,
                     doubt.severity,
                     doubt.text,
-                    doubt.cure,
+                    doubt.fix,
                 )
             elif name in protected:
                 yield Alert(Topic.FAILOVER.key(name), f"{name} has a successor again", BACK_S)
@@ -174,19 +174,19 @@ class Outages:
             advice = "It was stopped on purpose, or is not set up yet. Start it, or remove it: picluster node remove " + name
         else:
             advice = "Check its power supply and network cable"
-        cures = [
-            condition.cure
+        fixes = [
+            condition.fix
             for condition in down_conditions
             if condition.command == RECOVER_COMMAND and not has_power and excused_s < PLANNED_S
         ]
-        cures += [condition.cure for condition in down_conditions if condition.command.startswith(ACCEPT_COMMAND)]
+        fixes += [condition.fix for condition in down_conditions if condition.command.startswith(ACCEPT_COMMAND)]
         return Alert(
             Topic.NODE.key(name),
             f"{name} is down",
             excused_s or DOWN_S,
             Severity.BAD,
             join_sentences(*consequences, self._describe_remaining_failover(name)),
-            ". ".join(dict.fromkeys([advice, *cures])),
+            ". ".join(dict.fromkeys([advice, *fixes])),
             TAKEOVER_S if idle_conditions else 0.0,
             tuple(Topic.SERVICE.key(condition.subject) for condition in down_conditions),
         )
@@ -229,13 +229,13 @@ class Outages:
         key = Topic.SERVICE.key(name)
         runs_on = join_with_and(dict.fromkeys(node for part in parts for node in part.runs_on))
         if idle := self._idle.get(name):
-            advice = idle.cure or f"See its log: picluster services logs {idle.services[0]}"
+            advice = idle.fix or f"See its log: picluster services logs {idle.services[0]}"
             return Alert(key, f"{name} is down", self._service_down_delay_s(idle), Severity.BAD, idle.text, advice)
         if site := _conditions_by_app(self._snapshot, ConditionKind.SITE_DOWN).get(name):
             urls = [url for part in parts for url in part.down_sites]
             title = "Every site is down" if EVERY_SITE in urls else f"{name} is down"
             delay_s = max(SERVICE_DOWN_S - SITE_DOWN_S, self._planned_work_delay_s())
-            return Alert(key, title, delay_s, Severity.BAD, site.text, site.cure, unseen_s=SITE_DOWN_S)
+            return Alert(key, title, delay_s, Severity.BAD, site.text, site.fix, unseen_s=SITE_DOWN_S)
         if all(part.stopped for part in parts):
             return Alert(key, f"{name} {describe_stop(parts[0])}", BACK_S)
         degraded = _conditions_by_app(self._snapshot, ConditionKind.SERVICE_DEGRADED).get(name)
@@ -243,7 +243,7 @@ class Outages:
         if degraded and failing and not (parts[0].run is RunMode.ONCE and self._was_announced_down(key, degraded, wall_s)):
             title = f"{name} is failing on {join_with_and(dict.fromkeys(report.node for _, report in failing))}"
             text = join_sentences(*(f"{part.name} {report}" for part, report in failing), f"It runs on {runs_on}")
-            return Alert(key, title, max(DEGRADED_S, self._planned_work_delay_s()), Severity.WARNING, text, degraded.cure)
+            return Alert(key, title, max(DEGRADED_S, self._planned_work_delay_s()), Severity.WARNING, text, degraded.fix)
         return Alert(key, f"{name} is running again on {runs_on}", BACK_S)
 
     def _was_announced_down(self, key: str, failure: Condition, wall_s: float) -> bool:
@@ -291,7 +291,7 @@ class Outages:
         part = next(part for part in parts if part.name in condition.services)
         hindrance = predict_service_succession(self._snapshot, part).hindrance
         text = f"{name} would go down if {part.runs_on[0]} failed: {hindrance}"
-        advice = condition.cure or "See why: picluster doctor"
+        advice = condition.fix or "See why: picluster doctor"
         return Alert(Topic.FAILOVER.key(name), f"No failover for {name}", delay_s, Severity.WARNING, text, advice)
 
     def _judge_addresses(self) -> Iterator[Alert]:
@@ -312,7 +312,7 @@ class Outages:
                 yield Alert(key, f"{name} is reachable again on {floating.holder}", BACK_S)
             elif condition.kind is ConditionKind.ADDRESS_OUTSIDE:
                 yield Alert(
-                    key, f"{name} lies outside the network", delay_s, condition.severity, condition.text, condition.cure
+                    key, f"{name} lies outside the network", delay_s, condition.severity, condition.text, condition.fix
                 )
             elif not condition.explained:
                 text = f"No node holds {floating.address}"

@@ -11,7 +11,7 @@ from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import pick_worst
 from picluster.core.conditions.reasons import Code, describe_reasons
-from picluster.core.conditions.services import choose_cure
+from picluster.core.conditions.services import choose_fix
 from picluster.core.frozen import replace
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.events import Severity
@@ -115,7 +115,7 @@ def judge_volume_space(snapshot: ClusterSnapshot, inventory: Inventory) -> Itera
             if condition.reasons[0].code is Code.LAYER_LARGE:
                 text = "If that goes on, apps or their replicas will have no room for their data"
             yield Alert(
-                key, _capitalise(describe_reasons(condition.reasons)), delay_s, condition.severity, text, condition.cure
+                key, _capitalise(describe_reasons(condition.reasons)), delay_s, condition.severity, text, condition.fix
             )
         elif service.name in running:
             yield Alert(key, f"Volume {name} has space again", FREED_S)
@@ -153,7 +153,7 @@ def judge_rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
         outcomes = {rehearsal.outcome for rehearsal in successor_rehearsals}
         if condition := failed.get(name):
             title = f"{join_with_and(condition.nodes)} could not take over {name}"
-            yield Alert(key, title, FULL_S, condition.severity, condition.text, condition.cure)
+            yield Alert(key, title, FULL_S, condition.severity, condition.text, condition.fix)
         elif outcomes == {RehearsalOutcome.PASSED}:
             yield Alert(key, f"The takeover of {name} was rehearsed, and works", FULL_S)
         elif parts[0].is_rehearsed is False:
@@ -166,7 +166,7 @@ def list_fresh_layers(snapshot: ClusterSnapshot) -> Iterator[tuple[Alert, str]]:
         for reason in (reason for reason in service.running_reasons if reason.code is Code.FRESH_LAYER):
             title = f"{service.name} has started on a fresh layer"
             text = f"{_capitalise(str(reason))}. Its mounts are unchanged"
-            advice = ": ".join(choose_cure([reason], service))
+            advice = ": ".join(choose_fix([reason], service))
             yield Alert(Topic.LAYER.key(service.name), title, 0.0, Severity.WARNING, text, advice), reason.value(1)
 
 

@@ -82,18 +82,18 @@ def check_successors(evidence: Evidence) -> Iterator[Finding]:
     if (snapshot := choose_best_snapshot(evidence)) is None:
         return
     findings: dict[str, Finding] = {}
-    cures = {
+    fixes = {
         condition.subject: condition.advice for condition in list_conditions_of_kind(snapshot, ConditionKind.NO_SUCCESSOR)
     }
     absences = list_conditions_of_kind(snapshot, ConditionKind.NODE_SILENT, ConditionKind.NODE_LEFT)
     absent = join_with_and(absence.subject for absence in absences)
-    usual_cure = f"First get {absent} running again" if absent else "Fix the cause, or let another Pi run it"
+    usual_fix = f"First get {absent} running again" if absent else "Fix the cause, or let another Pi run it"
     for service in snapshot.services:
         name = service.app_name
         takeover = predict_service_succession(snapshot, service)
         if takeover.hindrance:
             text = f"{name} would be down if {service.runs_on[0]} failed: {takeover.hindrance}"
-            findings[name] = warning(text, cures.get(name) or usual_cure)
+            findings[name] = warning(text, fixes.get(name) or usual_fix)
         elif takeover.verdict:
             text = f"{name}: {describe_takeover(takeover)}"
             is_tried = takeover.verdict.proof is Proof.TRIED

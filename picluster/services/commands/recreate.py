@@ -49,7 +49,7 @@ class Recreation:
 def recreate_containers(session: Session, order: Recreation) -> None:
     """Recreate the named containers that the nodes have, and print the result. Raises PiclusterError if one keeps its layer.
 
-    A container that fails on its fresh layer is only reported, since the edits that `up` applies next may cure it.
+    A container that fails on its fresh layer is only reported, since the edits that `up` applies next may fix it.
     """
     named = {service.name: service for name in order.names for service in _require_containers(session, name)}
     cluster = Cluster(session.pool, session.inventory)

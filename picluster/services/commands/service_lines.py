@@ -12,7 +12,7 @@ from picluster.core.conditions.cluster import find_failure_by_name, list_conditi
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import find_node_rehearsal
-from picluster.core.conditions.services import choose_cure, judge_service_severity
+from picluster.core.conditions.services import choose_fix, judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.events import Severity
@@ -97,7 +97,7 @@ def _group_exposed_apps(snapshot: ClusterSnapshot) -> dict[tuple[str, ...], dict
     """Return the running apps that only lack a successor, by the lines that say why, if many share these."""
     groups: dict[tuple[str, ...], dict[str, ServiceView]] = {}
     for name, view in list_exposed_apps(snapshot):
-        groups.setdefault(_describe_failover_and_cures(snapshot, view), {})[name] = view
+        groups.setdefault(_describe_failover_and_fixes(snapshot, view), {})[name] = view
     return {lines: apps for lines, apps in groups.items() if len(apps) >= GROUPING_THRESHOLD}
 
 
@@ -117,7 +117,7 @@ def describe_service_states(
     entries = list(list_app_rows([view for view in _select_services(snapshot, only) if view.app_name not in without]))
     width = max((len(name) for name, _ in entries), default=0)
     last_parts = {view.app_name: view for _, view in entries}.values()
-    failover_counts = Counter(_describe_failover_and_cures(snapshot, view) for view in last_parts)
+    failover_counts = Counter(_describe_failover_and_fixes(snapshot, view) for view in last_parts)
     names_by_failover = dict[tuple[str, ...], list[str]]()
     for index, (name, service) in enumerate(entries):
         yield f"{SIGNS[judge_service_severity(service, snapshot)]} {name:<{width}}  {describe_place(service)}"
@@ -131,7 +131,7 @@ def describe_service_states(
         parts = [view for view in snapshot.services if service.app and view.app == service.app]
         if copy_age := describe_copy_age(merge_app_parts(service, parts or [service])):
             yield f"{indent}{copy_age}"
-        failover = _describe_failover_and_cures(snapshot, service)
+        failover = _describe_failover_and_fixes(snapshot, service)
         if failover_counts[failover] < GROUPING_THRESHOLD or predict_service_succession(snapshot, service).successor:
             yield from (f"{indent}{line}" for line in failover)
         elif failover:
@@ -144,12 +144,12 @@ def describe_service_states(
 
 def _describe_layer_steps(service: ServiceView) -> Iterator[str]:
     for reason in (reason for reason in service.running_reasons if reason.code in LAYER_CODES):
-        cure = ": ".join(filter(None, choose_cure([reason], service)))
-        yield f"{cure[0].lower()}{cure[1:]}"
+        fix = ": ".join(filter(None, choose_fix([reason], service)))
+        yield f"{fix[0].lower()}{fix[1:]}"
 
 
 def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Iterator[str]:
-    """Yield what the owner can do with the service: how to start it, how to cure its failure, and where to open it."""
+    """Yield what the owner can do with the service: how to start it, how to fix its failure, and where to open it."""
     if service.absence:
         advice, command = advise_on_absence(service.absence)
         yield f"{advice[0].lower()}{advice[1:]}: {command}"
@@ -158,29 +158,29 @@ def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceV
         yield f"start it again: picluster services start {name}"
     is_part = "/" in name
     failure = find_failure_by_name(snapshot, service.name if is_part else name)
-    if failure and failure.cure and (not is_part or failure.services[0] == service.name):
-        yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
+    if failure and failure.fix and (not is_part or failure.services[0] == service.name):
+        yield f"{failure.fix[0].lower()}{failure.fix[1:]}"
     elif not failure and (not is_well(service) or any(one.code is Code.LAYER_LARGE for one in service.running_reasons)):
         warnings = list_conditions_of_kind(
             snapshot, ConditionKind.SITE_DOWN, ConditionKind.VOLUME_SPACE, ConditionKind.SERVICE_WARNING
         )
-        yield from (f"{one.cure[0].lower()}{one.cure[1:]}" for one in warnings if service.name in one.services and one.cure)
+        yield from (f"{one.fix[0].lower()}{one.fix[1:]}" for one in warnings if service.name in one.services and one.fix)
     if service.sites:
         yield f"open it: {', '.join(service.sites)}"
     elif name == service.app and (floating := snapshot.find_address(service.address)):
         yield f"open it: {service.link}" if service.link else f"its address is {floating.address}"
 
 
-def _describe_failover_and_cures(snapshot: ClusterSnapshot, service: ServiceView) -> tuple[str, ...]:
+def _describe_failover_and_fixes(snapshot: ClusterSnapshot, service: ServiceView) -> tuple[str, ...]:
     """Return the lines that say which node would take the service over, and what to do if that would fail."""
-    return *filter(None, [describe_failover(snapshot, service)]), *_describe_failover_cures(snapshot, service)
+    return *filter(None, [describe_failover(snapshot, service)]), *_describe_failover_fixes(snapshot, service)
 
 
-def _describe_failover_cures(snapshot: ClusterSnapshot, service: ServiceView) -> Iterator[str]:
+def _describe_failover_fixes(snapshot: ClusterSnapshot, service: ServiceView) -> Iterator[str]:
     """Yield the lines of advice for a service whose successor is missing, is doubted, or has failed a rehearsal."""
     kinds = (ConditionKind.NO_SUCCESSOR, ConditionKind.SUCCESSOR_DOUBTED, ConditionKind.REHEARSAL_FAILED)
     for condition in list_conditions_of_kind(snapshot, *kinds):
-        if service.name in condition.services and condition.cure:
+        if service.name in condition.services and condition.fix:
             failed_rehearsal = (
                 find_node_rehearsal(service, condition.nodes[0])
                 if condition.kind is ConditionKind.REHEARSAL_FAILED
@@ -188,7 +188,7 @@ def _describe_failover_cures(snapshot: ClusterSnapshot, service: ServiceView) ->
             )
             if failed_rehearsal and predict_service_succession(snapshot, service).successor:
                 yield f"{failed_rehearsal.node} could not start it in a rehearsal: {failed_rehearsal.cause}"
-            yield f"{condition.cure[0].lower()}{condition.cure[1:]}"
+            yield f"{condition.fix[0].lower()}{condition.fix[1:]}"
 
 
 def service_to_json(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, object]:

@@ -36,7 +36,7 @@ RELEASE_LINE = "# The digest of its tag was "
 OLD_BOARDS = re.compile(r"Raspberry Pi (Zero(?! 2)|Model|Compute Module Rev)")
 """Pis with an ARMv6 processor, whose distribution is called armhf as well."""
 WRONG_BOARD = "it is not built for this board"
-PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt and reboot"
+PAGE_SIZE_FIX = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt and reboot"
 
 
 @frozen_dataclass
@@ -195,4 +195,4 @@ def advise_on_page_size(lines: Sequence[str]) -> list[str]:
     """
     if not any("unsupported system page size" in line.lower() for line in lines):
         return []
-    return [f"picluster: this program needs memory pages of 4 KiB. {PAGE_SIZE_CURE}"]
+    return [f"picluster: this program needs memory pages of 4 KiB. {PAGE_SIZE_FIX}"]

@@ -14,7 +14,7 @@ from picluster.core.conditions.cluster import find_failure_by_name
 from picluster.core.conditions.condition import Condition
 from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.reasons import Code
-from picluster.core.conditions.services import SEE_LOG_CURE
+from picluster.core.conditions.services import SEE_LOG_FIX
 from picluster.core.console.log_lines import clean_log_line
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service, ServiceState
@@ -48,7 +48,7 @@ class SilentService:
 
     service: Service
     text: str
-    """A sentence that says what is wrong, and what cures it."""
+    """A sentence that says what is wrong, and what fixes it."""
     node: str
     """The node that last tried to run the service, or an empty string if none did."""
     is_minor: bool = False
@@ -69,7 +69,7 @@ def wait_until_services_answer(
 
     Services that a user has stopped or maintains are skipped. `is_at_work` tells whether a service has made progress on a
     node in the last seconds. A failure of an `untouched` service is returned without a wait, since nothing was done that
-    could cure it. `snapshot` fetches the cluster's state for each poll, and `pause` sleeps between polls. `watch` gets
+    could fix it. `snapshot` fetches the cluster's state for each poll, and `pause` sleeps between polls. `watch` gets
     each state of a service that does not answer.
     """
     late_starts = _LateStarts(is_at_work)
@@ -208,7 +208,7 @@ def _is_answering(view: ServiceView) -> bool:
 
 
 def _build_silent_service(service: Service, view: ServiceView, failure: Condition | None) -> SilentService:
-    """Build the report about a service that does not answer: its state, the cure, and the node that tried last.
+    """Build the report about a service that does not answer: its state, the fix, and the node that tried last.
 
     The advice to read the log is left out, since the end of the log is shown anyway.
     """
@@ -216,10 +216,10 @@ def _build_silent_service(service: Service, view: ServiceView, failure: Conditio
         node_view for node_view in view.nodes if node_view.state.is_trouble or node_view.state is ServiceState.STARTING
     ]
     last_attempt = min(attempts, key=lambda node_view: node_view.for_s, default=None)
-    cure = f". {failure.cure}" if failure and failure.cure and failure.advice != SEE_LOG_CURE[0] else ""
+    fix = f". {failure.fix}" if failure and failure.fix and failure.advice != SEE_LOG_FIX[0] else ""
     if any(node_view.find_reason(Code.PORT_PENDING) for node_view in view.nodes) and (advice := advise_on_setup(service)):
-        cure += f"; {advice}"
-    return SilentService(service, f"{service.name} {describe_place(view)}{cure}", last_attempt.node if last_attempt else "")
+        fix += f"; {advice}"
+    return SilentService(service, f"{service.name} {describe_place(view)}{fix}", last_attempt.node if last_attempt else "")
 
 
 class GetLastLines(CommandRequest[list[str]]):

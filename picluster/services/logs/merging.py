@@ -79,8 +79,8 @@ class MergedLog:
             yield f"The oldest log entry is on {beginnings[0][1]}, from {_format_date(beginnings[0][0])}"
         for time_s, node, service, state in beginnings:
             if state == "trimmed" and time_s > wanted_from_s:
-                cure = "To keep more, see picluster docs logs"
-                yield f"{node} has discarded the logs of {service} from before {_format_date(time_s)}. {cure}"
+                fix = "To keep more, see picluster docs logs"
+                yield f"{node} has discarded the logs of {service} from before {_format_date(time_s)}. {fix}"
             elif state == "journal" and time_s > wanted_from_s:
                 yield f"{node} keeps this log in its journal, which goes back to {_format_date(time_s)}"
         if self._has_answer and not has_lines:

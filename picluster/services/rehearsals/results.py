@@ -10,7 +10,7 @@ from picluster.core.conditions.working import compare_containers
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
-from picluster.services.containers.image import PAGE_SIZE_CURE, advise_on_page_size
+from picluster.services.containers.image import PAGE_SIZE_FIX, advise_on_page_size
 from picluster.services.rehearsals.records import SHOWN_LINES, redact_line
 
 ILLEGAL_INSTRUCTION = 132
@@ -61,28 +61,28 @@ def judge_success(blank: Rehearsal, ending: CopyResult, works_on_holder: Mapping
 def judge_failure(
     blank: Rehearsal, ending: CopyResult, node: str, secrets: Sequence[str], advise_on_room: Callable[[], str]
 ) -> Rehearsal:
-    """Return a copy of `blank` as a failed rehearsal, with its cause and the app's last lines without secrets. It has a cure
+    """Return a copy of `blank` as a failed rehearsal, with its cause and the app's last lines without secrets. It has a fix
     only for an unsuitable processor or page size, or a lack of space.
 
-    The app's lines choose the cure, and are no part of any published text. `advise_on_room` is called only for a lack of
-    space, and returns that cure.
+    The app's lines choose the fix, and are no part of any published text. `advise_on_room` is called only for a lack of
+    space, and returns that fix.
     """
     blames_processor = ending.code == ILLEGAL_INSTRUCTION or any(map(OTHER_PROCESSOR.search, ending.lines))
     blames_room = any(map(NO_ROOM.search, ending.lines)) and not ending.has_small_folders
     relevant_lines = [line for line in ending.lines if OTHER_PROCESSOR.search(line) or NO_ROOM.search(line)]
     if blames_processor:
-        cure = f"The CPU of {node} cannot run that image. Choose another tag, or other nodes for it"
+        fix = f"The CPU of {node} cannot run that image. Choose another tag, or other nodes for it"
     elif blames_room:
-        cure = advise_on_room()
+        fix = advise_on_room()
     else:
-        cure = PAGE_SIZE_CURE if advise_on_page_size(ending.lines) else ""
+        fix = PAGE_SIZE_FIX if advise_on_page_size(ending.lines) else ""
     return replace(
         blank,
         outcome=RehearsalOutcome.FAILED,
         part=ending.part,
         cause=redact_line(ending.reason, ()),
         lines=tuple(redact_line(line, secrets) for line in (relevant_lines or ending.lines)[-SHOWN_LINES:]),
-        cure=cure,
+        cure=fix,
         blames_processor=blames_processor,
         blames_room=blames_room,
         answered=ending.answered[:MOST_PARTS],

@@ -70,7 +70,7 @@ def list_takeovers(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceView
 def format_takeover_lines(
     name: str, view: ServiceView, takeover: Succession, app_lines: Sequence[str] = ()
 ) -> Iterator[str]:
-    """Yield the lines on an app's takeover: its verdict, the app's output, and the cure of a failure.
+    """Yield the lines on an app's takeover: its verdict, the app's output, and the fix of a failure.
 
     Only a takeover that has passed a rehearsal gets a ✓. `app_lines` is the output to quote below the verdict.
     """

@@ -15,7 +15,7 @@ from picluster.core.model.executor_messages import Task
 from picluster.services.rules.crash_loops import LONG_RUN_NS
 
 SUSPICIOUS_CRASHES = 2
-"""One less than count as a failure, so an app is not moved for what a fresh layer cures."""
+"""One less than count as a failure, so an app is not moved for what a fresh layer fixes."""
 SETTLING_NS = 15 * NS_PER_S
 LONGEST_START_NS = 300 * NS_PER_S
 """After this time, a container that runs is no longer waited for."""

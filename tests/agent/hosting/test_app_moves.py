@@ -159,7 +159,7 @@ STAYS = ", so it is not moved again"
         "it is unhealthy a while after each start": (fails("server", "refused", after_s=400), 2, "server", STAYS),
     },
 )
-def test_only_what_a_move_can_cure_moves_it(lives, holders, part, told):
+def test_only_what_a_move_can_fix_moves_it(lives, holders, part, told):
     home = Home(lives).after(1_500)
     assert len(home.holders) == holders
     assert home.told(home.holders[-1], part).endswith(told)

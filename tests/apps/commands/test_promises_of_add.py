@@ -99,7 +99,7 @@ def test_an_app_keeps_the_promise_of_the_import_that_it_replaces(desk):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("service", "settings", "cure"),
+    ("service", "settings", "fix"),
     [
         ("image: 'redis:7'", "", REDIS),
         ("image: valkey/valkey, command: valkey-server --save 60 1000 --appendonly no", "", REDIS),
@@ -122,9 +122,9 @@ def test_an_app_keeps_the_promise_of_the_import_that_it_replaces(desk):
         ("image: eclipse-mosquitto, command: -c /m.conf, volumes: ['./config/mosquitto.conf:/m.conf', ./d:/d]", SAVING, ""),
     ],
 )
-def test_a_program_that_saves_rarely_is_named_unless_it_has_the_cure(desk, capsys, service, settings, cure):
+def test_a_program_that_saves_rarely_is_named_unless_it_has_the_fix(desk, capsys, service, settings, fix):
     service += "" if "volumes" in service else ", volumes: ['./data:/data']"
     desk.write({"news/compose.yml": f"services: {{news: {{{service}}}}}", "news/config/mosquitto.conf": settings})
     assert main(ADD) == 0
     warnings = [line for line in capsys.readouterr().out.splitlines() if "the memory of news/news" in line]
-    assert [line[-len(cure) :] for line in warnings] == ([cure] if cure else [])
+    assert [line[-len(fix) :] for line in warnings] == ([fix] if fix else [])

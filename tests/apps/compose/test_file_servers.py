@@ -23,7 +23,7 @@ def list_places(desk):
 @pytest.mark.parametrize(
     "options", [NEWS.replace("news", "photos"), NEWS.replace("1.5", "1.6"), "type: cifs, device: //nas/news"]
 )
-def test_different_exports_keep_their_place_with_a_warning_whose_cure_works(tmp_path, options):
+def test_different_exports_keep_their_place_with_a_warning_whose_fix_works(tmp_path, options):
     desk = write_apps(tmp_path, options)
     assert list_places(desk) == ["/mnt/data", "/mnt/data"]
     assert 'Add "/mnt/picluster/photos/data" to its shares' in desk.warnings()

@@ -392,7 +392,7 @@ def test_variables_are_read_as_they_were_set(values):
     assert parse_environment_file(set_variables(text, values), {}) == parse_environment_file(text, {}) | values
 
 
-def test_an_image_whose_record_docker_has_dropped_gets_a_cure():
+def test_an_image_whose_record_docker_has_dropped_gets_a_fix():
     class Host(DockerHost):
         def run_script(self, *_arguments):
             raise PiclusterError("Error response from daemon: No such image: sha256:00")

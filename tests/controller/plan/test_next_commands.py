@@ -8,7 +8,7 @@ from picluster.controller.commands.up import UpOptions
 from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.core.conditions.condition import Condition, ConditionKind
-from picluster.core.conditions.services import CURES
+from picluster.core.conditions.services import FIXES
 from picluster.core.console.parser import parse_options
 from picluster.core.model.events import Severity
 from picluster.monitoring.doctor.evidence import Evidence
@@ -60,6 +60,6 @@ def test_each_command_gets_as_far_as_this_inventory(tmp_path):
 
 
 def test_doctor_never_advises_itself():
-    for cure in CURES.values():
-        condition = Condition(ConditionKind.SERVICE_DEGRADED, Severity.WARNING, "notes", "notes is unwell", *cure)
+    for fix in FIXES.values():
+        condition = Condition(ConditionKind.SERVICE_DEGRADED, Severity.WARNING, "notes", "notes is unwell", *fix)
         assert "doctor" not in condition_to_finding(condition, Evidence([])).command

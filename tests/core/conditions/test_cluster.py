@@ -1,4 +1,4 @@
-"""One list says what is wrong, how badly, since when, and what cures it."""
+"""One list says what is wrong, how badly, since when, and what fixes it."""
 
 import json
 from dataclasses import replace
@@ -197,7 +197,7 @@ def test_the_youngest_older_copy_is_offered_only_while_the_newest_is_away(first,
     assert down.command == "picluster services accept photos"
 
 
-def test_recover_is_the_cure_where_the_majority_or_the_newest_copy_is_gone():
+def test_recover_is_the_fix_where_the_majority_or_the_newest_copy_is_gone():
     [lost] = list_conditions_of_kind(without(SAFE, "pi1", "pi2"), ConditionKind.NO_MAJORITY)
     assert (str(lost), lost.since_s) == (
         "No majority without pi1 and pi2. If they are permanently lost: picluster recover",
@@ -210,7 +210,7 @@ def test_recover_is_the_cure_where_the_majority_or_the_newest_copy_is_gone():
     assert list_cluster_problems(house(photos(pi1=gone, pi2=gone, pi3=gone)))[0].command == "picluster recover"
 
 
-def test_an_unfinished_restore_names_its_cure():
+def test_an_unfinished_restore_names_its_fix():
     [found] = list_cluster_problems(house(photos(pi3=(MISSING, Reason(Code.RESTORE_UNFINISHED)))))
     assert str(found) == "photos runs nowhere: pi3: its restore was interrupted. To finish it: picluster restore photos"
 

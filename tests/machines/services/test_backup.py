@@ -72,16 +72,16 @@ def test_lost_data_comes_back_from_another_node(stage):
     assert pages["node"] != node
     assert [version["before_restore"] for version in pages["versions"]] == [False, True, False]
 
-    # A start that an unfinished restore blocks is no crash, and names its cure.
+    # A start that an unfinished restore blocks is no crash, and names its fix.
     node, status = pages["node"], as_json(stage.picluster("status", "--json", code=None), "{")
     assert max(address["last_move"]["start_ms"] for address in status["cluster"]["addresses"]) > 0
     shell("touch /srv/pages/.picluster-restoring && systemctl stop pages")
-    stage.until(lambda: ("restore-unfinished", "picluster restore pages") in cures(stage), "the cause is shown", 60.0)
+    stage.until(lambda: ("restore-unfinished", "picluster restore pages") in fixes(stage), "the cause is shown", 60.0)
     stage.picluster("restore", "pages", "--yes", most_s=120.0, code=None)
     stage.until(lambda: runs_on(stage) == node, "it runs again", 30.0)
 
 
-def cures(stage):
+def fixes(stage):
     conditions = as_json(stage.picluster("status", "--json", code=None), "{")["conditions"]
     print(*(found["text"] for found in conditions), sep="\n")
     return [(reason["code"], found["command"]) for found in conditions for reason in found["reasons"]]

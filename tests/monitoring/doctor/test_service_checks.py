@@ -27,6 +27,6 @@ def test_who_would_take_a_service_over_is_told() -> None:
     assert [one.seen for one in findings(HEALTHY, "second node")] == ["home: pi2 takes over"]
 
 
-def test_on_a_node_a_cure_names_no_inventory():
+def test_on_a_node_a_fix_names_no_inventory():
     [finding] = findings(replace(maintained(3 * 86_400), place=""), "maintenance")
     assert finding.command == "picluster maintenance off"

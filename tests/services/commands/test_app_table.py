@@ -48,7 +48,7 @@ def test_an_app_that_needs_a_word_gets_all_of_its_lines(unwell):
     assert list(describe_overview(cluster(unwell))) == list(describe_service_states(cluster(unwell)))
 
 
-def test_a_large_layer_comes_with_its_cure():
+def test_a_large_layer_comes_with_its_fix():
     wiki = app("wiki", (RUNNING, make_reason(Code.LAYER_LARGE, "wiki", "pi2", "wiki", "1 GB")))
     assert "--force-recreate wiki" in " ".join(" ".join(describe_overview(cluster(wiki))).split())
 

@@ -43,6 +43,6 @@ def test_all_options_of_the_real_podman_are_known():
     assert set(re.findall(r"(?m)^ +(-\w), (--[a-z0-9-]+)", told)) <= ALIASES.items()
 
 
-def test_a_program_that_aborts_on_the_pages_of_a_pi_5_gets_the_cure():
+def test_a_program_that_aborts_on_the_pages_of_a_pi_5_gets_the_fix():
     assert "kernel=kernel8.img" in advise_on_page_size(["<jemalloc>: Unsupported system page size", "Aborted"])[0]
     assert advise_on_page_size(["Aborted"]) == []

@@ -40,14 +40,14 @@ class Cluster:
         return {}
 
 
-def test_the_lines_come_within_seconds_and_once_and_then_the_cures():
+def test_the_lines_come_within_seconds_and_once_and_then_the_fixes():
     cluster, shown = Cluster(), []
     failed_starts = FailedStarts(fetch_lines, lambda text: shown.append((cluster.now_s, text)))
     agents = agents_of(cluster, cluster.pause, lambda: cluster.now_s)
     failed_starts.report(control_services(agents, "start", ["shop-web"], watch=failed_starts.watch))
-    (lines_s, lines), (cures_s, cures) = shown
-    assert (lines_s < 5, LINE in lines, cures_s >= 120) == (True, True, True)
-    assert "picluster up --force-recreate shop/web" in cures
+    (lines_s, lines), (fixes_s, fixes) = shown
+    assert (lines_s < 5, LINE in lines, fixes_s >= 120) == (True, True, True)
+    assert "picluster up --force-recreate shop/web" in fixes
 
 
 def test_a_start_that_is_only_slow_or_has_succeeded_shows_nothing():

@@ -204,8 +204,8 @@ def outgrow_successor(home):
     return attempts
 
 
-@pytest.mark.parametrize("cure", ["space on pi1", "space on pi2", "discard"])
-def test_the_only_copy_stays_usable_while_a_new_one_waits_for_space(cure):
+@pytest.mark.parametrize("fix", ["space on pi1", "space on pi2", "discard"])
+def test_the_only_copy_stays_usable_while_a_new_one_waits_for_space(fix):
     home = Home()
     attempts = outgrow_successor(home)
     old_data = home.world.data_of("pi2")
@@ -214,11 +214,11 @@ def test_the_only_copy_stays_usable_while_a_new_one_waits_for_space(cure):
     assert home.world.data_of("pi2") == old_data != []
     assert home.count_snapshots() < 120
     assert "picluster volumes discard diary --node pi2" in home.world.sender.state()["problems"]["pi2"]
-    if cure == "discard":
+    if fix == "discard":
         home.world.copies["pi2"].discard(home.world.volume)
     else:
         del home.disks["pi2"].receive
-        home.disks[cure[-3:]].used_percent = 20
+        home.disks[fix[-3:]].used_percent = 20
     home.play(50)
     assert home.is_copied()
 

@@ -29,7 +29,7 @@ class UnmetNeed:
 
     service: str
     cause: str
-    cure: str
+    fix: str
 
 
 def find_unmet_need(services: Sequence[Service], inventory_names: Collection[str]) -> UnmetNeed | None:
@@ -56,9 +56,9 @@ def list_published_ports(service: Service) -> list[Port]:
 
 
 def describe_taken_port(service: str, port: Port) -> UnmetNeed:
-    """Return the unmet need, with its cure, of a service whose port another program has."""
-    cure = f"Stop that program (sudo ss -lnp --{port.protocol} sport {port.number} shows it there), or choose another port"
-    return UnmetNeed(service, f"another program uses its port {port} there", cure)
+    """Return the unmet need, with its fix, of a service whose port another program has."""
+    fix = f"Stop that program (sudo ss -lnp --{port.protocol} sport {port.number} shows it there), or choose another port"
+    return UnmetNeed(service, f"another program uses its port {port} there", fix)
 
 
 def check_ports(service: Service) -> Iterator[UnmetNeed]:
@@ -78,8 +78,8 @@ def check_paths(service: Service) -> Iterator[UnmetNeed]:
             yield UnmetNeed(service.name, f"{share} is missing there, or its server is not responding", "")
     for mount in list_node_mounts(service):
         if not Path(mount.source).exists():
-            cure = INSTALL if is_within(mount.source, MOUNTS) else "Create it there, or remove that mount"
-            yield UnmetNeed(service.name, f"{mount.source} is missing there", cure)
+            fix = INSTALL if is_within(mount.source, MOUNTS) else "Create it there, or remove that mount"
+            yield UnmetNeed(service.name, f"{mount.source} is missing there", fix)
 
 
 def is_share_alive(share: str) -> bool:
@@ -112,5 +112,5 @@ def _check_addresses(services: Sequence[Service], inventory_names: Collection[st
             "podman", "container", "inspect", "--format={{.NetworkSettings.IPAddress}}", *foreign_names
         ).split():
             if address in owners:
-                cure = "Give that container another address; sudo podman ps on that node lists it"
-                yield UnmetNeed(owners[address], f"another container uses its address {address} there", cure)
+                fix = "Give that container another address; sudo podman ps on that node lists it"
+                yield UnmetNeed(owners[address], f"another container uses its address {address} there", fix)

@@ -234,7 +234,7 @@ class TakeoverRehearsal:
         self._slot.raise_if_aborted()  # after a real takeover the app itself has its ports
         cause = redact_line(need.cause, ())
         return replace(
-            self._blank, outcome=RehearsalOutcome.FAILED, part=need.service, cause=cause, cure=need.cure, blames_node=True
+            self._blank, outcome=RehearsalOutcome.FAILED, part=need.service, cause=cause, cure=need.fix, blames_node=True
         )
 
 
