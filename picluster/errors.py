@@ -49,14 +49,14 @@ class Mistake:
     """The dotted key, `failover.lease_ms`; empty where no key is meant."""
     wrong: str
     """The sentence that says what is wrong, without a full stop."""
-    mend: str
+    fix: str
     """The sentence that says how to fix the mistake, without a full stop."""
 
     def __str__(self) -> str:
         """Return the mistake as `file:line: key: problem. fix.`"""
         place = self.source if self.line is None else f"{self.source}:{self.line}"
         key = f"{self.key}: " if self.key else ""
-        return f"{place}: {key}{self.wrong}. {self.mend}."
+        return f"{place}: {key}{self.wrong}. {self.fix}."
 
 
 class InventoryError(PiclusterError, ValueError):

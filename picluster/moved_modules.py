@@ -342,6 +342,7 @@ MOVED = {
     "provision.executor": "services.install.executor",
     "provision.network": "provision.network_settings",
     "provision.preflight": "controller.plan.preflight",
+    "provision.remote.card.mending": "provision.remote.card.repair",
     "provision.remote.databases": "provision.remote.diagnostics",
     "provision.replicator": "volumes.install.replicator",
     "provision.security_updates": "provision.system_settings",

@@ -192,8 +192,8 @@ def main() -> int:
         return 0 if install(packages) or arguments.if_root else 1
     if arguments.if_root:
         return 0
-    mend = "Run: sudo make programs" if has_apt() else "There is no apt here: install what your system has for them"
-    print(f"these Debian packages are missing: {' '.join(packages)}. {mend}", file=sys.stderr)
+    fix = "Run: sudo make programs" if has_apt() else "There is no apt here: install what your system has for them"
+    print(f"these Debian packages are missing: {' '.join(packages)}. {fix}", file=sys.stderr)
     return 1
 
 

@@ -1,6 +1,6 @@
 """Finds damage in a repository while the data still exists elsewhere, and repairs it (man 1 restic-check).
 
-A repair has three steps: damaged files leave the repository, each node stores its data again, which also mends older
+A repair has three steps: damaged files leave the repository, each node stores its data again, which also repairs older
 versions with the same content, and versions that still lack something are marked.
 """
 
@@ -58,7 +58,7 @@ class RepositoryRepair:
         """Check the repository after its data was stored again, and tag and return the versions that still lack something.
         Raises BackupError if there is damage, but in none of these versions.
 
-        Mended versions lose their tag. If the repository is sound, its recorded damage is cleared.
+        Repaired versions lose their tag. If the repository is sound, its recorded damage is cleared.
         """
         error = self._find_damage()
         self._write_record(replace(self._read_record(), damage=""), error)

@@ -231,7 +231,7 @@ class RemoveImages(Step):
 
 @dataclass(frozen=True)
 class DiscardDamage(Step):
-    """Remove the images and records that the node has reported as damaged (`picluster.provision.remote.card.mending`)."""
+    """Remove the images and records that the node has reported as damaged (`picluster.provision.remote.card.repair`)."""
 
     do = "discard_damage"
     services: tuple[str, ...] = ()

@@ -112,7 +112,7 @@ def test_a_key_that_others_can_reach_is_refused(home: Path, mode: int) -> None:
     write_key(home / "cluster.key", KEY, mode)
     [mistake] = mistakes_of(agent_file(home, 'node = "pi1"'))
     assert mistake.source == str(home / "cluster.key")
-    assert f"chmod 600 {home / 'cluster.key'}" in mistake.mend
+    assert f"chmod 600 {home / 'cluster.key'}" in mistake.fix
 
 
 @pytest.mark.parametrize("mode", [0o600, 0o400])

@@ -31,7 +31,7 @@ def told(record=None, backup='[backup]\nto = "pi2"\nalso = "/mnt/usb"\n'):
     facts = replace(BOOKWORM, clock_s=NOW_S, files=files)
     nodes = [ExaminedNode("pi1", facts), ExaminedNode("pi2", replace(facts, files={}))]
     found = check_backups(Evidence(nodes, load(INVENTORY + DATA + backup, "home.toml")))
-    return [(one.verdict, f"{one.seen}. {one.mend}", one.command) for one in found]
+    return [(one.verdict, f"{one.seen}. {one.fix}", one.command) for one in found]
 
 
 @pytest.mark.parametrize(
@@ -46,8 +46,8 @@ def told(record=None, backup='[backup]\nto = "pi2"\nalso = "/mnt/usb"\n'):
     ],
 )
 def test_each_state_of_a_backup(record, verdict, says, command):
-    [(found, words, mend)] = told(record)
-    assert (found, mend) == (verdict, command)
+    [(found, words, fix)] = told(record)
+    assert (found, fix) == (verdict, command)
     assert says in words
 
 

@@ -1,4 +1,4 @@
-"""A repository that is damaged or gone is noticed and mended: with the real restic, whose files are changed here."""
+"""A repository that is damaged or gone is noticed and repaired: with the real restic, whose files are changed here."""
 
 import os
 import shutil
@@ -49,7 +49,7 @@ def repaired(desk):
 
 @with_restic
 @pytest.mark.scenario
-def test_a_damaged_pack_is_found_in_its_night_and_mended_from_the_present_data(desk):
+def test_a_damaged_pack_is_found_in_its_night_and_repaired_from_the_present_data(desk):
     pack, damage = new_pack(desk, "photo"), RepositoryRepair(desk.job._dependencies, desk.job)
     before = desk.content()
     spoil(pack)
@@ -68,7 +68,7 @@ def test_a_damaged_pack_is_found_in_its_night_and_mended_from_the_present_data(d
 @with_restic
 @pytest.mark.scenario
 @pytest.mark.needs("sshd")
-def test_a_version_that_cannot_be_mended_is_marked_also_over_sftp(desk):
+def test_a_version_that_cannot_be_repaired_is_marked_also_over_sftp(desk):
     place = {"RESTIC_REPOSITORY": f"sftp:me@pi3:{desk.place}/repository"}
     desk.job._dependencies.restic._find_repository = lambda: Repository("pi3", place, ("-o", f"sftp.command={SFTP_SERVER}"))
     new_pack(desk, "kept")
@@ -84,7 +84,7 @@ def test_a_version_that_cannot_be_mended_is_marked_also_over_sftp(desk):
 
 @with_restic
 @pytest.mark.scenario
-def test_a_damaged_index_snapshot_and_tree_are_mended(desk):
+def test_a_damaged_index_snapshot_and_tree_are_repaired(desk):
     data = new_pack(desk, "photo")
     for file in desk.place.glob("repository/*/**/*"):
         if file.is_file() and file != data and file.parent.name != "keys":

@@ -26,7 +26,7 @@ volumes = ["home"]
 def mistakes(text):
     with pytest.raises(InventoryError) as caught:
         load(STACK + text, "home.toml")
-    return [(mistake.key, f"{mistake.wrong}. {mistake.mend}") for mistake in caught.value.mistakes]
+    return [(mistake.key, f"{mistake.wrong}. {mistake.fix}") for mistake in caught.value.mistakes]
 
 
 def test_a_node_alone_is_enough():
@@ -67,7 +67,7 @@ def test_repositories_of_restic(to):
         ('to = "pi3"\nwithout = ["hom"]', "without", 'Perhaps you mean "home"'),
     ],
 )
-def test_each_mistake_is_named_with_its_mend(text, key, says):
+def test_each_mistake_is_named_with_its_fix(text, key, says):
     [(found, words)] = mistakes(f"[backup]\n{text}\n")
     assert found == f"backup.{key}"
     assert says in words

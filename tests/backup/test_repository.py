@@ -54,7 +54,7 @@ def test_an_own_sftp_server(to, login):
         ("something new", "something new"),
     ],
 )
-def test_errors_have_a_cause_and_a_mend(said, says):
+def test_errors_have_a_cause_and_a_fix(said, says):
     assert says in str(explain_restic_error(said, "/mnt/usb"))
 
 

@@ -396,8 +396,8 @@ def test_a_key_is_changed_in_three_steps_each_of_which_leaves_a_key_that_everybo
     assert sorted(path.name for path in tmp_path.iterdir()) == ["home.key"]
 
 
-@pytest.mark.parametrize(("taken", "wrong", "mend"), [((), "swap", "add"), ((), "drop", "add"), (("add",), "add", "swap")])
-def test_a_step_that_is_not_its_turn_is_refused(tmp_path: Path, taken: tuple[str, ...], wrong: str, mend: str) -> None:
+@pytest.mark.parametrize(("taken", "wrong", "fix"), [((), "swap", "add"), ((), "drop", "add"), (("add",), "add", "swap")])
+def test_a_step_that_is_not_its_turn_is_refused(tmp_path: Path, taken: tuple[str, ...], wrong: str, fix: str) -> None:
     file = tmp_path / "home.key"
     call("key", str(file))
     for step in taken:
@@ -405,7 +405,7 @@ def test_a_step_that_is_not_its_turn_is_refused(tmp_path: Path, taken: tuple[str
     content = file.read_text()
     refused = call("key", str(file), "--rotate", wrong)
     assert refused.returncode == 2
-    assert f"--rotate {mend}" in refused.stderr
+    assert f"--rotate {fix}" in refused.stderr
     assert file.read_text() == content
 
 

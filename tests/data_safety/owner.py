@@ -196,8 +196,8 @@ class Owner:
             chosen = offers[choice % len(offers)][1::2]
 
     def follow_advice(self):
-        """At the end all that can be mended is, and the owner types what picluster names, without a new Pi while a majority
-        is left. No app may stay down then, unless its data has no Pi."""
+        """At the end all that can be repaired is, and the owner types what picluster names, without a new Pi while a
+        majority is left. No app may stay down then, unless its data has no Pi."""
         home, pi1 = self.home, self.home.pis["pi1"]
         home.has_nas = True
         pi1.plug(True)

@@ -10,7 +10,7 @@ from tests.household.judge import Violation
 from tests.household.plan import BROKEN_UPDATES, MIGRATIONS
 
 LASTING_S = {"power": 15.0, "cable": 15.0, "freeze": 15.0, "full-card": 22.0, "power-all": 0.0, "rot": 0.0}
-"""A shorter fault may go untold, and so may the other kinds, which picluster can mend before anybody notices."""
+"""A shorter fault may go untold, and so may the other kinds, which picluster can fix before anybody notices."""
 PROMPT_S = 30.0
 SAME_S = 660.0
 """More damage on the same card is not told again for ten minutes."""

@@ -290,7 +290,7 @@ def test_a_mistake_is_found_and_explained(case: Case) -> None:
     assert mistake.key == case.key
     assert case.helps in str(mistake)
     assert not mistake.wrong.endswith(".")
-    assert not mistake.mend.endswith(".")
+    assert not mistake.fix.endswith(".")
     if case.at is not None:
         assert mistake.line is not None
         assert text.splitlines()[mistake.line - 1].startswith(case.at)

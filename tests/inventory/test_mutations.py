@@ -86,5 +86,5 @@ def assert_explained(mistakes: Sequence[Mistake], text: str) -> None:
     assert lines[-1] <= text.count("\n") + 1
     for mistake in mistakes:
         assert mistake.wrong
-        assert mistake.mend
+        assert mistake.fix
         assert str(mistake).isprintable()

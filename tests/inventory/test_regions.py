@@ -19,7 +19,7 @@ def inventory(line: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("line", "mend"),
+    ("line", "fix"),
     [
         ('wifi_country = "UK"', 'The United Kingdom is "GB"'),
         ('wifi_country = "XX"', 'Use an ISO 3166 code, such as "DE" or "GB"'),
@@ -29,10 +29,10 @@ def inventory(line: str) -> str:
         ('time_zone = "Mars/Crater"', "`timedatectl list-timezones` lists them all"),
     ],
 )
-def test_what_does_not_exist_is_refused_with_what_was_meant(line: str, mend: str) -> None:
+def test_what_does_not_exist_is_refused_with_what_was_meant(line: str, fix: str) -> None:
     text = inventory(line)
     [mistake] = validate_regions(text, "home.toml", ZONES)
-    assert (mistake.line, mistake.mend) == (4, mend)
+    assert (mistake.line, mistake.fix) == (4, fix)
     assert load(text, "home.toml").nodes, "an agent that lives by it goes on"
 
 

@@ -122,7 +122,7 @@ TARGETS = {
         "services/links/test_peers.py services/links/test_machine_ports.py apps/links",
     ),
     "services/card": Target(
-        "services/card/system/verification.py provision/remote/card/mending.py",
+        "services/card/system/verification.py provision/remote/card/repair.py",
         "services/card/test_verification.py",
         "services/containers/test_damaged_store.py",
     ),

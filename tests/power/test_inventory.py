@@ -61,4 +61,4 @@ def test_what_cannot_be_done_is_told(text, wrong):
     [mistake] = caught.value.mistakes
     assert (mistake.key, mistake.line) == ("addresses.home.fence", 6)
     assert wrong in mistake.wrong
-    assert mistake.mend
+    assert mistake.fix

@@ -168,7 +168,7 @@ def test_a_node_is_not_blamed_for_voters_that_are_off(lost: tuple[str, ...], sai
     assert re.fullmatch(said, str(outcomes["pi2"].failure))
 
 
-def test_a_stack_that_is_down_is_mended_one_by_one_too(stack: Stack) -> None:
+def test_a_stack_that_is_down_is_repaired_one_by_one_too(stack: Stack) -> None:
     stack.status.running.clear()
     with stack.pool() as pool:
         outcomes = reboot_rolling(stack.rolling(pool), stack.inventory.nodes)

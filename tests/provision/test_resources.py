@@ -224,7 +224,7 @@ def test_a_package_that_was_none_the_last_time_is_tried_again_by_itself() -> Non
     assert (encode_step(again.steps[0])["names"], again.unmet) == (["htpo"], "htpo: no such package")
 
 
-def test_a_broken_dpkg_is_mended_even_where_nothing_is_missing() -> None:
+def test_a_broken_dpkg_is_repaired_even_where_nothing_is_missing() -> None:
     change = only(Packages("packages", ()), Facts(packages_broken=True))
     assert encode_step(change.steps[0])["names"] == []
     assert change.what == "dpkg"

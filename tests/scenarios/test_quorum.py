@@ -56,7 +56,7 @@ def test_a_holder_that_is_cut_off_from_the_gateway_too_lets_go(stage: Stage) -> 
 @scenario(GATEWAY, begins=False, covered=False)
 def test_what_the_gateway_does_not_cover(stage: Stage) -> None:
     """Both reach the gateway and not each other: it says yes to both. docs/concepts/failover.md names this; should it ever
-    be mended, this fails, and that page is to be changed."""
+    be repaired, this fails, and that page is to be changed."""
     with_router(stage)
     stage.world.block(both_ways(["pi1"], ["pi2"]))
     stage.until(lambda: stage.ledger.double_ms > 100, "both answer, as the documentation says")

@@ -28,7 +28,7 @@ address = "home"
 def mistakes(text):
     with pytest.raises(InventoryError) as caught:
         load(STACK + text, "home.toml")
-    return [(mistake.key, mistake.line, mistake.wrong, mistake.mend) for mistake in caught.value.mistakes]
+    return [(mistake.key, mistake.line, mistake.wrong, mistake.fix) for mistake in caught.value.mistakes]
 
 
 def test_a_service_runs_once_where_nothing_else_is_said():
@@ -96,11 +96,11 @@ check = { dns = "router.lan", every_s = 2 }
         ),
     ],
 )
-def test_a_mistake_has_its_line_and_its_mend(text, key, line, helps):
-    ((found_key, found_line, _, mend),) = mistakes(text)
+def test_a_mistake_has_its_line_and_its_fix(text, key, line, helps):
+    ((found_key, found_line, _, fix),) = mistakes(text)
     assert found_key == key
     assert line is None or found_line == line
-    assert helps in mend
+    assert helps in fix
 
 
 def test_two_services_cannot_share_a_unit():
@@ -115,7 +115,7 @@ def test_a_gateway_cannot_keep_two_copies_apart():
     with pytest.raises(InventoryError) as caught:
         load(text + quorum + HOME, "home.toml")
     (mistake,) = caught.value.mistakes
-    assert "witness" in mistake.mend
+    assert "witness" in mistake.fix
 
 
 def test_a_lease_too_short_to_end_a_service_is_refused():

@@ -42,12 +42,12 @@ def test_where_names_lead(addresses, verdict, says):
     [finding] = check_site_names(Evidence([], gathered=(seen,)))
     assert finding.verdict is verdict
     assert says in finding.seen
-    assert ("192.168.1.50" in finding.mend) is (verdict is not Verdict.GOOD)
+    assert ("192.168.1.50" in finding.fix) is (verdict is not Verdict.GOOD)
 
 
 def test_the_own_dns_service_knows_the_names_so_devices_have_to_ask_it():
     [finding] = check_site_names(Evidence([], gathered=(resolve_site_names(load(SITES + DNS, "home.toml"), lambda _: {}),)))
-    assert "your own DNS service" in finding.mend
+    assert "your own DNS service" in finding.fix
 
 
 def test_the_system_is_asked():

@@ -96,7 +96,7 @@ def test_the_reverse_proxy_waits_while_a_container_has_its_ports():
     assert (serving.stamps[STAMP], serving.units["haproxy.service"].active) == ("", "active")
     for facts, words in ((old_pi, "traefik has"), (waiting, "docker stop traefik"), (free, "ports are free")):
         [finding] = check_ports(ExaminedNode("pi1", facts), Evidence([], load(CLUSTER + SITES, "home.toml")))
-        assert words in finding.seen + finding.mend
+        assert words in finding.seen + finding.fix
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ PHOTOS = '[sites."photos.home"]\nservice = "photos"\nport = 2342\n'
 def mistakes(text):
     with pytest.raises(InventoryError) as caught:
         load(STACK + text, "home.toml")
-    return [(mistake.key, f"{mistake.wrong}. {mistake.mend}") for mistake in caught.value.mistakes]
+    return [(mistake.key, f"{mistake.wrong}. {mistake.fix}") for mistake in caught.value.mistakes]
 
 
 def test_sites_become_one_service_on_every_candidate_of_the_free_address():
@@ -103,7 +103,7 @@ def test_pi_hole_answers_them_beside_names_of_ones_own():
         (f'{PHOTOS}[services.proxy]\nunit = "haproxy"\nrun = "everywhere"', "sites", "[services.proxy] uses"),
     ],
 )
-def test_each_mistake_is_named_with_its_mend(text, key, says):
+def test_each_mistake_is_named_with_its_fix(text, key, says):
     [(found, words)] = mistakes(f"{text}\n")
     assert found == key
     assert says in words

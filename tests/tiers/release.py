@@ -22,7 +22,7 @@ def stages(journal, commit, labs, stories=None):
     """Commands by name, the quick ones first. Those that get the journal are resumed test by test. `stories` is a file that
     limits the divided stages."""
     resumed = (f"--journal={journal.path}", f"--commit={commit}")
-    # Each check has a new seed, and keeps it: a run that has failed is not mended by another seed.
+    # Each check has a new seed, and keeps it: a run that has failed is not repaired by another seed.
     first = next((result.commit for result in journal.results()), commit)
     whole, seed = (*resumed, "--no-skips"), f"--seed={int(first[:5], 16)}"
     divided = (*whole, f"--stories={stories}") if stories else whole

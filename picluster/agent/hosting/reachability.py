@@ -16,8 +16,8 @@ from picluster.core.model.services import Service, ServiceReport, ServiceState
 
 OWN_KEPT_NS = 45 * NS_PER_S
 PEER_KEPT_NS = 15 * NS_PER_S
-MENDING_NS = 15 * NS_PER_S
-"""The node gets so long to mend its own rules, before a service that nobody reaches counts as unwell."""
+REPAIR_NS = 15 * NS_PER_S
+"""The node gets so long to fix its own rules, before a service that nobody reaches counts as unwell."""
 CONTAINERS = ""
 """Stands for the way to any container that has a network of its own."""
 
@@ -78,6 +78,6 @@ class Reachability:
             return report
         reason = make_reason(Code.UNREACHABLE, "its port" if way else "containers")
         if is_running:
-            is_lasting = now_ns >= self._blocked_ns[way] + MENDING_NS
+            is_lasting = now_ns >= self._blocked_ns[way] + REPAIR_NS
             return report.with_state(ServiceState.UNWELL if is_lasting else report.state, reason, *report.reasons)
         return report.with_state(report.state, reason, *report.reasons) if report.state is ServiceState.STOPPED else report

@@ -43,7 +43,7 @@ class OrderFile:
         The last write error in `problem` is cleared.
         """
         self._entries_to_store = frozenset(orders)
-        self.problem = ""  # the card may have been mended since the last attempt
+        self.problem = ""  # the card may have been repaired since the last attempt
         self._changed.set()
 
     def close(self) -> None:

@@ -308,7 +308,7 @@ def build_conversion_report(imported: ConvertedProject) -> dict[str, object]:
     """Return the services, data and notes of a converted Compose file as fields for `--json`."""
 
     def convert_notes_to_json(notes: tuple[Mistake, ...]) -> list[dict[str, object]]:
-        return [{"line": note.line, "key": note.key, "problem": note.wrong, "fix": note.mend} for note in notes]
+        return [{"line": note.line, "key": note.key, "problem": note.wrong, "fix": note.fix} for note in notes]
 
     return {
         "services": [draft.name for draft in imported.services],

@@ -180,7 +180,7 @@ def _load_after_removal(text: str, source: str, name: str) -> Inventory:
     try:
         return load(text, source)
     except InventoryError as error:
-        reasons = "".join(f"\n  {mistake.key}: {mistake.wrong}. {mistake.mend}." for mistake in error.mistakes)
+        reasons = "".join(f"\n  {mistake.key}: {mistake.wrong}. {mistake.fix}." for mistake in error.mistakes)
         raise PiclusterError(
             f"nothing was removed because the inventory would have errors without {name}:{reasons}"
         ) from None

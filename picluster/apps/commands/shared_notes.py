@@ -35,7 +35,7 @@ class GroupedNotes:
         for app in apps:
             for heading, mistakes in ((NOT_CARRIED_OVER, app.imported.left), (DIFFERENT, app.imported.changed)):
                 for mistake in mistakes:
-                    self._add_note(app.name, heading, f"{mistake.wrong}. {mistake.mend}.").occurrences.append(mistake)
+                    self._add_note(app.name, heading, f"{mistake.wrong}. {mistake.fix}.").occurrences.append(mistake)
             for key in app.imported.own if verbose else ():
                 self._add_note(app.name, NOT_NEEDED, key)
             routes = {warn_of_unread_proxy([decision.route]): decision.route for decision in app.sites.decisions}

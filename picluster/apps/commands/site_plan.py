@@ -251,7 +251,7 @@ class SitePlan:
                 continue
             self.sections += proxy_sections + sections
             return ""
-        return f"the inventory would have an error at {problems[0].key}: {problems[0].wrong}. {problems[0].mend}"
+        return f"the inventory would have an error at {problems[0].key}: {problems[0].wrong}. {problems[0].fix}"
 
     def _propose_reverse_proxy_sections(self) -> Iterator[str]:
         """Yield the TOML texts to try along with new sites: first none, then, for the first site, a reverse proxy

@@ -40,7 +40,7 @@ class ConversionNotes:
         if document.project_name:
             self.variables[PROJECT_VARIABLE] = variables.get(PROJECT_VARIABLE) or document.project_name
         self.mistakes: list[Mistake] = []
-        """The errors that have to be mended before anything is imported."""
+        """The errors that have to be repaired before anything is imported."""
         self.unsupported: list[Mistake] = []
         """The notes on settings that are not carried over."""
         self.differences: list[Mistake] = []
@@ -132,7 +132,7 @@ class ConversionNotes:
         for mistake in self.mistakes:
             if name := self._unset_variables.get(mistake.key):
                 distinct_mistakes[mistake.key, ""] = replace(
-                    mistake, wrong=f"{name} has no value", mend=self._advise_on_unset_variable(name)
+                    mistake, wrong=f"{name} has no value", fix=self._advise_on_unset_variable(name)
                 )
             elif (mistake.key, "") not in distinct_mistakes:
                 distinct_mistakes[mistake.key, "" if mistake.wrong.endswith(" has no value") else mistake.wrong] = mistake

@@ -141,7 +141,7 @@ def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
     """Note each program that the labels address, once for the whole file."""
     for program, advice in list_unread_labels(name for name, _ in draft.container.labels).items():
         problem = f"nothing reads the labels for {program}"
-        if all((note.wrong, note.mend) != (problem, advice) for note in section.notes.differences):
+        if all((note.wrong, note.fix) != (problem, advice) for note in section.notes.differences):
             section.notes.add_difference(section.path_of("labels"), problem, advice)
 
 

@@ -62,7 +62,7 @@ def list_answer_problems(question: SetupQuestion, draft: Draft, time_zones: Coll
     except InventoryError as error:
         mistakes = error.mistakes
     return tuple(
-        f"{mistake.wrong}. {mistake.mend}."
+        f"{mistake.wrong}. {mistake.fix}."
         for mistake in mistakes
         if not mistake.key or mistake.key.startswith(question.keys)
     )

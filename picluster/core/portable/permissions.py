@@ -27,7 +27,7 @@ def is_private(path: Path) -> bool:
 
 
 def require_private(path: Path) -> None:
-    """Raise PiclusterError, with the command that mends it, if other users may read the path. May also raise OSError."""
+    """Raise PiclusterError, with the command that repairs it, if other users may read the path. May also raise OSError."""
     if not is_private(path):
         raise PiclusterError(f"other users can read {path}; run: {suggest_make_private_command(path)}")
 

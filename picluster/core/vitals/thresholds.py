@@ -31,7 +31,7 @@ class Scale:
     """The value as text: a template for `str.format`."""
     warning: Level
     bad: Level
-    mend: str
+    fix: str
 
     def judge(self, vitals: Vitals) -> Reading:
         """Compare this scale's sensor value with its thresholds, and return a reading that is good, a warning, bad or
@@ -42,7 +42,7 @@ class Scale:
         text = self.words.format(value)
         for verdict, level in ((Verdict.BAD, self.bad), (Verdict.WARNING, self.warning)):
             if value >= level.value:
-                return Reading(self.name, text, verdict, level.reason, self.mend)
+                return Reading(self.name, text, verdict, level.reason, self.fix)
         return Reading(self.name, text)
 
 

@@ -66,7 +66,7 @@ class Finding:
     """The behaviour that depends on the feature."""
     why_not: str = ""
     """The reason why the feature does not work; empty if it is supported."""
-    mend: str = ""
+    fix: str = ""
     """Advice on how to get the feature."""
     note: str = ""
     """What differs on this kernel, without harm."""
@@ -78,7 +78,7 @@ class Finding:
             return f"· {self.part}: {self.note}"
         if not self.why_not:
             return f"✓ {self.part}: {self.covers}"
-        return f"✗ {self.part}: {self.why_not}. {self.mend}. Needed so that {self.covers}"
+        return f"✗ {self.part}: {self.why_not}. {self.fix}. Needed so that {self.covers}"
 
 
 def examine_kernel() -> Iterator[Finding]:

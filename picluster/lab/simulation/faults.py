@@ -91,7 +91,7 @@ class Faults:
         """End all faults now; faults that were about to begin are cancelled. Every machine that is not dead gets a running
         agent; one that is not settled is crashed first."""
         self._has_ended = True
-        self._shared.network.mend_all()
+        self._shared.network.repair_all()
         self._shared.network.weather = self._plan.weather.calm
         self._shared.sluggishness = 0.0
         self._shared.foreign.clear()
@@ -217,7 +217,7 @@ class Faults:
         self._timeline.call_later(
             self._draw_duration_ns() * self._chance.choice((1, 5)),
             self._run_unless_ended,
-            lambda: self._shared.network.mend(broken_links),
+            lambda: self._shared.network.repair(broken_links),
         )
         return True
 
@@ -252,7 +252,9 @@ class Faults:
             links = [link for link in self._list_links() if name in link]
             self._shared.network.cut(links)
             self._timeline.call_later(
-                outage_ns + self._draw_duration_ns() // 4, self._run_unless_ended, partial(self._shared.network.mend, links)
+                outage_ns + self._draw_duration_ns() // 4,
+                self._run_unless_ended,
+                partial(self._shared.network.repair, links),
             )
         return True
 
@@ -270,7 +272,7 @@ class Faults:
         """Cut these links for a tenth of a fault's usual duration."""
         self._shared.network.cut(links)
         self._timeline.call_later(
-            self._draw_duration_ns() // 10, self._run_unless_ended, lambda: self._shared.network.mend(links)
+            self._draw_duration_ns() // 10, self._run_unless_ended, lambda: self._shared.network.repair(links)
         )
 
     def _lose_datagrams(self) -> bool:

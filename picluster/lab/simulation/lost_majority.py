@@ -73,7 +73,7 @@ class LostMajority:
             self._machines[name].is_dead = False
             self._machines[name].boot(chance.randrange(lease_ns))
         yield discovery_ns + LONGEST_GRANT_NS + chance.randrange(3 * lease_ns, 10 * lease_ns)
-        shared.network.mend(links)
+        shared.network.repair(links)
         yield LONGEST_GRANT_NS + 4 * lease_ns
 
     def _recover(self, lease_ns: int) -> Iterator[int]:

@@ -48,12 +48,12 @@ class Network:
         for link in links:
             self._cuts[link] = self._cuts.get(link, 0) + 1
 
-    def mend(self, links: Iterable[tuple[str, str]]) -> None:
+    def repair(self, links: Iterable[tuple[str, str]]) -> None:
         """Undo one cut of each of these directed links."""
         for link in links:
             self._cuts[link] = max(0, self._cuts.get(link, 0) - 1)
 
-    def mend_all(self) -> None:
+    def repair_all(self) -> None:
         self._cuts.clear()
 
     def draw_delays_ns(self, sender: str, receiver: str) -> tuple[int, ...]:

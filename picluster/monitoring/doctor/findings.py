@@ -21,7 +21,7 @@ class Finding:
     verdict: Verdict
     seen: str
     """The evidence, in words."""
-    mend: str = ""
+    fix: str = ""
     """What to do about it, in words; may be empty where the command is enough."""
     command: str = ""
     """The command that fixes the problem, to be run on this machine; empty if the fix is manual."""

@@ -60,9 +60,9 @@ def format_diagnoses(
         for diagnosis in diagnoses:
             findings = _group_equal_findings(diagnosis.findings_with(verdict))
             for finding, nodes, other_apps in _group_by_wording(findings, {} if everything else apps or {}):
-                if verdict is Verdict.GOOD and not (everything or finding.mend):
+                if verdict is Verdict.GOOD and not (everything or finding.fix):
                     continue
-                is_hint = verdict is Verdict.GOOD and bool(finding.mend)
+                is_hint = verdict is Verdict.GOOD and bool(finding.fix)
                 yield paint(verdict, f"{HINT if is_hint else sign} {_name_finding(diagnosis.check, verdict)}") + (
                     f"  {', '.join(nodes)}" if nodes else ""
                 )
@@ -87,7 +87,7 @@ def as_json(diagnoses: Sequence[Diagnosis]) -> dict[str, object]:
                 "node": finding.about,
                 "seen": finding.seen,
                 "why": diagnosis.check.why,
-                "mend": finding.mend,
+                "mend": finding.fix,
                 "command": _fill_in_command(finding, [finding.about]),
             }
             for diagnosis in diagnoses
@@ -105,7 +105,7 @@ def _group_equal_findings(findings: Sequence[Finding]) -> Iterator[tuple[Finding
     """Yield each distinct finding once, with the names of the nodes that it is about."""
     groups: dict[tuple[str, str, str], list[Finding]] = {}
     for finding in findings:
-        groups.setdefault((finding.seen, finding.mend, finding.command), []).append(finding)
+        groups.setdefault((finding.seen, finding.fix, finding.command), []).append(finding)
     yield from ((group[0], [finding.about for finding in group if finding.about]) for group in groups.values())
 
 
@@ -115,7 +115,7 @@ def _group_by_wording(
     """Yield each finding with its nodes, and with the further apps for which only the name and amounts differ."""
     groups: dict[object, list[tuple[Finding, list[str], str]]] = {}
     for finding, nodes in findings:
-        words = re.findall(r"[\w-]+", AMOUNT.sub("", " ".join((*nodes, finding.seen, finding.mend, finding.command))))
+        words = re.findall(r"[\w-]+", AMOUNT.sub("", " ".join((*nodes, finding.seen, finding.fix, finding.command))))
         app = next((apps[word] for word in words if word in apps), "")
         wording = tuple(word for word in words if apps.get(word) != app) if app else finding
         groups.setdefault(wording, []).append((finding, nodes, app))
@@ -131,10 +131,10 @@ def _format_details(
     finding: Finding, reason: str, nodes: Sequence[str], wrap: Callable[[str], str], wrap_command: Callable[[str], str]
 ) -> Iterator[str]:
     yield wrap(INDENT + finding.seen)
-    if finding.verdict is Verdict.GOOD and not finding.mend:
+    if finding.verdict is Verdict.GOOD and not finding.fix:
         return
     command = _fill_in_command(finding, nodes)
-    explanation = ". ".join(f"{sentence[0].upper()}{sentence[1:]}" for sentence in (reason, finding.mend) if sentence)
+    explanation = ". ".join(f"{sentence[0].upper()}{sentence[1:]}" for sentence in (reason, finding.fix) if sentence)
     yield wrap(f"{INDENT}{explanation}{':' if command else '.'}")
     if command:
         yield wrap_command(INDENT + command)

@@ -8,7 +8,7 @@ from typing import Any
 
 from picluster.provision.remote.blobs import store_blob
 from picluster.provision.remote.card.expected_files import expect_written_files, forget_files
-from picluster.provision.remote.card.mending import discard_damage
+from picluster.provision.remote.card.repair import discard_damage
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.manifest import ensure_state_directory

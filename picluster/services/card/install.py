@@ -49,7 +49,7 @@ class DamagedCard:
 
 
 def list_verification(context: NodeContext, damage: DamagedCard) -> Iterator[Effect]:
-    """Yield the new look at a card that was mended, after which the node can be a successor again."""
+    """Yield the new look at a card that was repaired, after which the node can be a successor again."""
     if context.inventory.services:
         restart = steps.ChangeUnit(VERIFIER, state="restarted")
         yield Effect(damage.part, "card", "is verified again", "verification", (damage,), (restart,))

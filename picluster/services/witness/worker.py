@@ -1,4 +1,4 @@
-"""The part of the companion that tries the ways to the other nodes, and has this node's rules mended."""
+"""The part of the companion that tries the ways to the other nodes, and has this node's rules repaired."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from picluster.services.witness.ways import Witness, list_ways
 DECOY_INTERFACE = "/sys/class/net/podman-decoy"
 STEADY_S = 15.0
 TROUBLE_S = 2.0
-MENDING_PAUSE_S = 60.0
+REPAIR_PAUSE_S = 60.0
 
 
 def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
     """Try the ways at intervals, soon after each event, and often while something starts or is blocked."""
     witness = Witness(knock)
-    mended_s = -math.inf
+    repaired_s = -math.inf
     with ExitStack() as listeners:
         is_silenced = False
         while not agent.ended:
@@ -41,8 +41,8 @@ def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
                 agent.ask(report)
                 own_reports = filter(None, (view.report_of(place.node.name) for view in snapshot.services))
                 is_blocked = any(own.find_reason(Code.UNREACHABLE) for own in own_reports)
-                if is_blocked and time.monotonic() >= mended_s + MENDING_PAUSE_S:
-                    mended_s = time.monotonic()
+                if is_blocked and time.monotonic() >= repaired_s + REPAIR_PAUSE_S:
+                    repaired_s = time.monotonic()
                     (place.run_dir / FIREWALL_REQUEST).touch()
                 is_starting = any(view.active_on != view.runs_on for view in snapshot.services)
                 is_steady = not (witness.is_in_doubt or report.unreached or is_starting)

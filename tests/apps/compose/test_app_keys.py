@@ -162,7 +162,7 @@ def test_advice_for_a_key_of_an_app_names_only_keys_that_apps_have(desk, key):
             mistakes += error.mistakes
     assert mistakes
     for mistake in mistakes:
-        assert set(re.findall(r"(\w+) = ", mistake.mend.partition("{")[0])) <= set(collect_inventory_keys()["apps.*"]), str(
+        assert set(re.findall(r"(\w+) = ", mistake.fix.partition("{")[0])) <= set(collect_inventory_keys()["apps.*"]), str(
             mistake
         )
         assert mistake.key.startswith("apps.news"), str(mistake)

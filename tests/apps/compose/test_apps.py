@@ -181,7 +181,7 @@ def test_a_vanished_env_file_is_warned_of(desk):
         ('[volumes.news]\nnodes = ["pi1"]', "home.toml:8: apps.news: its name conflicts with [volumes.news]"),
     ],
 )
-def test_mistakes_are_shown_where_the_user_can_mend_them(desk, keys, said):
+def test_mistakes_are_shown_where_the_user_can_fix_them(desk, keys, said):
     assert desk.keys(keys).mistake().startswith(said)
 
 

@@ -42,10 +42,10 @@ def test_parts_are_reused_and_each_key_has_its_line():
         ("web:\n  image: a", None, "its services are at the top level"),
     ],
 )
-def test_what_is_no_compose_file_is_refused_with_line_cause_and_mend(text, line, says):
+def test_what_is_no_compose_file_is_refused_with_line_cause_and_fix(text, line, says):
     with pytest.raises(InventoryError) as caught:
         parse_document(text, "compose.yml")
     [mistake] = caught.value.mistakes
     assert mistake.line == line
     assert says in mistake.wrong
-    assert mistake.mend
+    assert mistake.fix

@@ -50,7 +50,7 @@ def test_a_port(port, ports, published, note):
         if option.startswith("--publish=")
     ]
     assert (written_keys(keys).get("ports", []), options) == (ports, published)
-    assert [note in found.mend for found in imported.changed] == ([True] if note else [])
+    assert [note in found.fix for found in imported.changed] == ([True] if note else [])
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_an_import_opens_the_port_of_a_plain_rule_only(labels, keys, ports, site
     imported = converted(f"services: {{app: {{image: a, labels: {labels}, {keys}}}}}")
     assert written_keys(imported.services[0]).get("ports", []) == ports
     site = f'[sites."news.home"] with service = "app" and port = {site_port}'
-    assert any(note.mend.endswith(site) for note in imported.changed) is (site_port is not None)
+    assert any(note.fix.endswith(site) for note in imported.changed) is (site_port is not None)
     assert ("no proxy reads its labels" in str(said(imported.left))) is (site_port is None)
 
 

@@ -123,7 +123,7 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
     _, imported = service(keys)
     [note] = said(imported.left)
     assert note.startswith(says)
-    assert imported.left[0].mend
+    assert imported.left[0].fix
 
 
 @pytest.mark.parametrize(

@@ -34,11 +34,11 @@ def test_each_step_leaves_a_file_that_says_how_far_it_is() -> None:
 
 
 @pytest.mark.parametrize(
-    ("step", "keys", "mend"), [("swap", (OLD,), "add"), ("drop", (OLD,), "add"), ("add", (OLD, NEW), "swap")]
+    ("step", "keys", "fix"), [("swap", (OLD,), "add"), ("drop", (OLD,), "add"), ("add", (OLD, NEW), "swap")]
 )
-def test_a_step_out_of_turn_is_refused(step: str, keys: tuple[str, ...], mend: str) -> None:
+def test_a_step_out_of_turn_is_refused(step: str, keys: tuple[str, ...], fix: str) -> None:
     ring = Keyring(tuple(map(bytes.fromhex, keys)))
-    with pytest.raises(PiclusterError, match=f"^home.key .*--rotate {mend}"):
+    with pytest.raises(PiclusterError, match=f"^home.key .*--rotate {fix}"):
         apply_rotation_step(step, ring, "home.key")
 
 

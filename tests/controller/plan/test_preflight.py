@@ -57,7 +57,7 @@ def test_a_full_disk_is_none_where_nothing_is_to_be_done() -> None:
     assert (found.problem, found.changes) == ("", ())
 
 
-def test_what_can_be_mended_or_waited_for_is_no_obstacle() -> None:
+def test_what_can_be_repaired_or_waited_for_is_no_obstacle() -> None:
     found = plan("pi1", replace(TRIXIE, packages_broken=True, package_lock="unattended-upgrades (1234)"))
     assert found.problem == ""
     assert any("unattended-upgrades (1234) is installing" in note for note in found.notes)

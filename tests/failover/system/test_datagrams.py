@@ -175,9 +175,9 @@ def test_a_port_that_is_taken_is_named(open_datagrams: Open) -> None:
         open_datagrams(port=taken.port)
 
 
-@pytest.mark.parametrize(("host", "mend"), [("192.0.2.1", "No interface has"), ("pi1.local", "not names")])
-def test_a_host_that_is_not_ours_is_named(open_datagrams: Open, host: str, mend: str) -> None:
-    with pytest.raises(KernelError, match=rf"cannot listen on {re.escape(host)}:\d+: .*{mend}"):
+@pytest.mark.parametrize(("host", "fix"), [("192.0.2.1", "No interface has"), ("pi1.local", "not names")])
+def test_a_host_that_is_not_ours_is_named(open_datagrams: Open, host: str, fix: str) -> None:
+    with pytest.raises(KernelError, match=rf"cannot listen on {re.escape(host)}:\d+: .*{fix}"):
         open_datagrams(hosts=(V4, host))
 
 

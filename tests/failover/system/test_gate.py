@@ -201,7 +201,7 @@ def test_without_the_capability_it_says_which_is_missing() -> None:
 
 
 @isolated
-def test_a_refusal_that_no_rebuilding_mends_is_told() -> None:
+def test_a_refusal_that_no_rebuilding_repairs_is_told() -> None:
     with pytest.raises(KernelError, match="nftables rejected"):
         # The name is longer than the kernel allows.
         Gate().cover(FloatingAddress("x" * 300, FLOATING.address, "eth0", ()))

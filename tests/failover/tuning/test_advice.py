@@ -147,7 +147,7 @@ def test_a_simulated_holder_loses_its_lease_as_often_as_was_reckoned() -> None:
     assert found.lost_a_year / SECONDS_PER_YEAR == pytest.approx(a_second, rel=0.15)
 
 
-def test_what_no_lease_can_mend_is_said() -> None:
+def test_what_no_lease_can_fix_is_said() -> None:
     hopeless = measured(lost=1_400, lost_again=690)
     found = advise(hopeless)
     assert found.recommended is None

@@ -178,7 +178,7 @@ def test_verbs_take_names(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.usefixtures("here")
 def test_a_file_is_an_inventory_by_its_first_section() -> None:
-    """Even one with mistakes: it is the one that is to be mended."""
+    """Even one with mistakes: it is the one that is to be repaired."""
     Path("broken.toml").write_text('# My house.\n\n[cluster]\nname = "Home" "\n')
     Path("agent.toml").write_text('node = "pi1"\n')
     Path("binary.toml").write_bytes(bytes(range(256)))

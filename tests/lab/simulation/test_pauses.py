@@ -53,7 +53,7 @@ class Home:
         network = self.world.shared.network
         obstacles = {} if up else {"web": "eth0 has no link"}
         for name in names:
-            (network.mend if up else network.cut)(link for link in permutations(self.pis, 2) if name in link)
+            (network.repair if up else network.cut)(link for link in permutations(self.pis, 2) if name in link)
             if carrier:
                 self.pis[name].submit_order("link", lambda member, now_ns: member.set_obstacles(now_ns, obstacles))
 

@@ -2,7 +2,7 @@
 
     the app comes back without the owner, in its old or its new state, with its data
     the same command again finishes the work
-    what had its ✓ is on the cards, and `up` has nothing to mend
+    what had its ✓ is on the cards, and `up` has nothing to fix
 
 `PICLUSTER_SEED` chooses the moments and the Pis; without it, each run draws new ones. `PICLUSTER_ROUNDS` names some rounds.
 """

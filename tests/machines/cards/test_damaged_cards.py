@@ -1,7 +1,7 @@
 """Each kind of file that picluster puts on a card is lost, emptied, or filled with zeros, while its Pi has no power.
 
     the Pi can take the app over nevertheless, or it is no successor
-    `up` mends it, and then the Pi takes the app over with its data
+    `up` repairs it, and then the Pi takes the app over with its data
 
 `PICLUSTER_SEED` chooses what happens to each kind; three seeds in a row try all. `PICLUSTER_ROUNDS` names some kinds.
 """

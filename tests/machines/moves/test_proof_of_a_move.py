@@ -1,4 +1,4 @@
-"""An app loses its login on the Pis, and goes back. Once that is mended, it moves in and out with a proof."""
+"""An app loses its login on the Pis, and goes back. Once that is repaired, it moves in and out with a proof."""
 
 import re
 

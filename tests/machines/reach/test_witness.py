@@ -36,7 +36,7 @@ def knocks_are_not_noticed(home):
     assert "10.77.0.1" not in log, log
 
 
-def a_pi_mends_its_rules(home):
+def a_pi_repairs_its_rules(home):
     home.turn_ufw_on("pi2")
     until_wiki_answers(home)
     container = home.run("pi2", "podman ps --quiet --filter=name=wiki")
@@ -109,7 +109,7 @@ def test_other_pis_witness_the_way_of_a_client(stage):
     with home_of(stage) as home:
         home.install("wiki")
         knocks_are_not_noticed(home)
-        a_pi_mends_its_rules(home)
+        a_pi_repairs_its_rules(home)
         a_closed_pi_is_a_doubted_successor(home)
         an_app_that_nobody_reaches_moves(home)
         the_last_pi_has_no_check_mark(home)

@@ -1,5 +1,5 @@
 """The recipes of Home Assistant and Zigbee2MQTT with the real programs: what they keep at a takeover, and a broken
-configuration that the owner mends."""
+configuration that the owner repairs."""
 
 import json
 import socket

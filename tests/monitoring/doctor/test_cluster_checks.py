@@ -87,9 +87,9 @@ def test_a_node_with_a_switch_of_its_own_is_no_common_fate():
 
 
 def test_the_newest_version_among_the_nodes_is_the_one_to_install():
-    assert findings(agent_of(version="99.0"), "versions")[0].mend == "Install picluster 99.0 on this machine"
+    assert findings(agent_of(version="99.0"), "versions")[0].fix == "Install picluster 99.0 on this machine"
 
 
 def test_versions_are_compared_by_their_numbers():
     nodes = tuple(agent_of(version=version).patients[1] for version in ("99.10", "99.9"))
-    assert findings(replace(HEALTHY, patients=nodes), "versions")[0].mend == "Install picluster 99.10 on this machine"
+    assert findings(replace(HEALTHY, patients=nodes), "versions")[0].fix == "Install picluster 99.10 on this machine"

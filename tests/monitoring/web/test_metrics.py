@@ -92,7 +92,7 @@ def test_labels_and_help_may_hold_anything() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scene", [*SCENES, "hot"])
-def test_prometheus_finds_nothing_to_mend(scene: str) -> None:
+def test_prometheus_finds_nothing_to_fix(scene: str) -> None:
     """Format, names, units, help texts: by Prometheus's own judgement."""
     need("promtool")
     tally = MoveCounters()

@@ -42,7 +42,7 @@ def test_its_check_tells_where_it_answers(kind, target, port):
 
 
 @pytest.mark.parametrize("check", [None, Check(CheckKind.COMMAND, ("/bin/true",))])
-def test_where_nothing_tells_the_inventory_is_to_be_mended(check):
+def test_where_nothing_tells_the_inventory_is_to_be_repaired(check):
     with pytest.raises(ProvisionError, match="tcp, http or dns check"):
         find_client_port(service(check))
 

@@ -32,12 +32,12 @@ def found(inventory=INVENTORY, **signs):
         ),
     ],
 )
-def test_another_server_by_ipv6_is_named_with_its_mend(signs, said):
+def test_another_server_by_ipv6_is_named_with_its_fix(signs, said):
     finding, *_ = found(**signs)
     assert finding.verdict is Verdict.WARNING
     assert said in finding.seen
     assert "seen by pi2" in finding.seen
-    assert "In your router, turn off" in finding.mend
+    assert "In your router, turn off" in finding.fix
 
 
 def test_a_server_that_a_node_has_by_its_own_settings_was_not_announced():
@@ -73,7 +73,7 @@ def asked(**macs):
         replace(one, signs=replace(one.signs, dns_devices=macs.get(one.node, "elements = { }"))) for one in HEALTHY.patients
     ]
     checks = {one.check.name: one.findings for one in run_checks(replace(HEALTHY, patients=listed))}
-    return [(one.seen, bool(one.mend)) for one in checks.get("DNS devices", ())]
+    return [(one.seen, bool(one.fix)) for one in checks.get("DNS devices", ())]
 
 
 def test_devices_are_counted_once_and_nodes_are_none():

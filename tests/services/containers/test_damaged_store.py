@@ -1,5 +1,5 @@
 """Each file in the real Podman's store is lost, emptied, or filled with zeros. Either a container gets all of its files
-nevertheless, or the verification names the damage, and the steps of `up` mend it."""
+nevertheless, or the verification names the damage, and the steps of `up` fix it."""
 
 import io
 import json
@@ -14,7 +14,7 @@ import pytest
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, note_path
 from picluster.provision.remote.card.damage import read_damage
-from picluster.provision.remote.card.mending import discard_damage
+from picluster.provision.remote.card.repair import discard_damage
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import LINKS, STORE
@@ -37,7 +37,7 @@ def verify(pi):
     return read_damage(pi.node)["paths"]
 
 
-def mend(pi, names=("old", "other")):
+def fix(pi, names=("old", "other")):
     discard_damage(StepContext(pi.node, print, print, bool), {"services": names})
     for name in names:
         pi.up(name)
@@ -73,7 +73,7 @@ def list_kinds_of_files(store):
 
 
 @pytest.mark.parametrize("damage", DAMAGES)
-def test_a_container_gets_its_files_or_the_damage_is_found_and_mended(damage):
+def test_a_container_gets_its_files_or_the_damage_is_found_and_repaired(damage):
     wrong = []
     with boot_pi() as pi:
         pi.up("other")
@@ -90,7 +90,7 @@ def test_a_container_gets_its_files_or_the_damage_is_found_and_mended(damage):
             paths = verify(pi)
             print(name, paths)
             if paths or not (pi.has_image("old") and pi.has_image("other")):
-                mend(pi)
+                fix(pi)
             if verify(pi) or not can_start(pi):
                 wrong.append(name)
     assert wrong == []
@@ -178,7 +178,7 @@ def test_an_image_of_the_owner_with_the_damaged_layer_is_named_and_nothing_is_re
         next(pi.node.locate(STORE).glob("overlay/*/diff/base")).write_text("")
         assert verify(pi) == [f"{LINKS}/old"]
         with pytest.raises(Failure, match=f"sudo podman rmi {other_id[:12]}"):
-            mend(pi)
+            fix(pi)
         assert pi.has_image("old")
 
 
@@ -189,11 +189,11 @@ def test_an_image_without_a_replacement_stays_and_so_does_one_that_shares_its_da
         for layer in layers:
             next(pi.node.locate(STORE).glob(f"overlay/*/diff/{layer}")).write_text("")
         assert verify(pi) == [f"{LINKS}/old", f"{LINKS}/other"]
-        mend(pi, ["old"])
+        fix(pi, ["old"])
         assert pi.has_image("old")
         assert pi.has_image("other")
         assert read_damage(pi.node)["paths"] == verify(pi) == [f"{LINKS}/{name}" for name in left]
-        mend(pi)
+        fix(pi)
         assert (verify(pi), can_start(pi)) == ([], True)
 
 
@@ -206,5 +206,5 @@ def test_only_the_containers_of_a_damaged_image_are_stopped():
         (pi.place / "systemctl").chmod(0o755)
         next(pi.node.locate(STORE).glob("overlay/*/diff/old")).write_text("")
         assert f"{LINKS}/old" in verify(pi)
-        mend(pi)
+        fix(pi)
         assert re.findall(r"stop (container-.*)", stopped.read_text()) == ["container-old.service"]

@@ -27,7 +27,7 @@ def services(text):
 def mistakes(text):
     with pytest.raises(InventoryError) as caught:
         load(STACK + text, "home.toml")
-    return [(mistake.key, f"{mistake.wrong}. {mistake.mend}") for mistake in caught.value.mistakes]
+    return [(mistake.key, f"{mistake.wrong}. {mistake.fix}") for mistake in caught.value.mistakes]
 
 
 def test_all_of_a_container():
@@ -96,7 +96,7 @@ def test_an_image_without_a_registry_is_one_of_docker_hub(written, whole):
         ('image = "a"\nenvironment = { "A B" = "1" }', "environment", "letters, digits"),
     ],
 )
-def test_each_mistake_is_named_with_its_mend(text, key, says):
+def test_each_mistake_is_named_with_its_fix(text, key, says):
     [(found, words)] = mistakes(f'[services.x]\n{text}\naddress = "home"\n')
     assert found == f"services.x.{key}"
     assert says in words

@@ -83,5 +83,5 @@ def test_an_update_names_a_large_layer_that_each_start_writes(tmp_path):
 def test_doctor_names_a_large_or_busy_directory(tmp_path, files, keys, advice):
     examined = SimpleNamespace(snapshot=None, gathered=[NodeLayers({"news-web": measure(tmp_path, files)})])
     [finding] = check_layers(examined, SimpleNamespace(inventory=read(tmp_path, app=APP + keys)))
-    assert advice in finding.mend
-    assert bool(finding.mend) is bool(advice)
+    assert advice in finding.fix
+    assert bool(finding.fix) is bool(advice)

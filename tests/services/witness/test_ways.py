@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.agent.hosting.reachability import MENDING_NS, PEER_KEPT_NS, Reachability
+from picluster.agent.hosting.reachability import PEER_KEPT_NS, REPAIR_NS, Reachability
 from picluster.agent.observation.snapshot_builder import _build_service_node_view
 from picluster.agent.requests import Witnessed
 from picluster.core.conditions.reasons import Code
@@ -111,7 +111,7 @@ def test_a_knock_tells_its_own_firewall_from_that_of_the_other_pi(tmp_path):
 def judge(verdicts, state, after_ns=0):
     """`verdicts` has the ways that each witness finds blocked, and goes on saying so."""
     reachability = Reachability("pi1")
-    for now_ns in (0, min(after_ns, MENDING_NS - 1)):
+    for now_ns in (0, min(after_ns, REPAIR_NS - 1)):
         for sender, ways in verdicts.items():
             reachability.receive_peer(now_ns, sender, replace(DataReports(()), witnessed=("pi1",), unreached=ways))
     [service] = load(HOME + PUBLISHED, "home.toml").services
@@ -122,11 +122,11 @@ def judge(verdicts, state, after_ns=0):
 def test_a_node_believes_only_what_all_its_witnesses_say():
     both = {"pi2": ("pi1/wiki",), "pi3": ("pi1/wiki", "pi2/")}
     assert judge(both, RUNNING) == (RUNNING, True), "it first gets time to mend its rules"
-    assert judge(both, RUNNING, MENDING_NS) == (UNWELL, True)
-    assert judge(both, RUNNING, MENDING_NS + PEER_KEPT_NS) == (RUNNING, False), "they have fallen silent"
-    assert judge(both | {"pi3": ("pi2/wiki",)}, RUNNING, MENDING_NS) == (RUNNING, False)
+    assert judge(both, RUNNING, REPAIR_NS) == (UNWELL, True)
+    assert judge(both, RUNNING, REPAIR_NS + PEER_KEPT_NS) == (RUNNING, False), "they have fallen silent"
+    assert judge(both | {"pi3": ("pi2/wiki",)}, RUNNING, REPAIR_NS) == (RUNNING, False)
     assert judge({"pi2": ("pi1/",)}, STOPPED) == (STOPPED, True)
-    assert judge({"pi2": ("pi1/",)}, RUNNING, MENDING_NS) == (RUNNING, False), "its own port answers"
+    assert judge({"pi2": ("pi1/",)}, RUNNING, REPAIR_NS) == (RUNNING, False), "its own port answers"
 
 
 def test_a_knock_gets_an_answer_and_makes_no_connection():

@@ -15,7 +15,7 @@ def told(found, site="photos.home", root=ROOT):
     certificates = {} if found is None else {site: found}
     store = CertificateSnapshot(NOW_S, "home.secrets", {"home": root} if root else {}, certificates, (site,))
     return [
-        (one.verdict, f"{one.seen}. {one.mend}", one.command)
+        (one.verdict, f"{one.seen}. {one.fix}", one.command)
         for one in check_certificates(Evidence([], place="home.toml", gathered=(store,)))
     ]
 

@@ -424,7 +424,7 @@ class Walk:
         if event < 0.1:
             self.disturb(self.chance.choice(VOTERS))
         elif event < 0.3 and (house.apart or len(house.up) < len(VOTERS)):
-            self.mend()
+            self.fix()
         elif event < 0.35 and house.holder:
             self.stop()
         elif house.holder:
@@ -453,7 +453,7 @@ class Walk:
         else:
             house.up.discard(name)
 
-    def mend(self):
+    def fix(self):
         house = self.house
         house.apart = set()
         for name in sorted(set(VOTERS) - house.up)[:1]:

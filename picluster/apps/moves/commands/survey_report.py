@@ -40,7 +40,7 @@ def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool = 
         yield from paragraph
     for warning in find_new_warnings(proposal.text, earlier_text, str(proposal.sites.path)):
         if warning.key.startswith("sites."):
-            yield f"! {warning.key}: {warning.wrong}. {warning.mend}"
+            yield f"! {warning.key}: {warning.wrong}. {warning.fix}"
 
 
 def describe_changes(proposal: Proposal, earlier: Proposal, *, verbose: bool) -> Iterator[str]:

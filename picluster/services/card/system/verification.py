@@ -1,4 +1,4 @@
-"""Looks for damage in what picluster has put on the card, and tells `picluster up` and the executor. It mends nothing.
+"""Looks for damage in what picluster has put on the card, and tells `picluster up` and the executor. It repairs nothing.
 
     verification files     picluster's files and software, and Podman's records; that takes seconds
     verification images    reads all layers of the services' images, while no container starts

@@ -109,7 +109,7 @@ def test_what_a_cut_run_has_not_read_is_read_by_the_next(node: Pretended) -> Non
     assert noted(node) == ["zsh", "late"]
 
 
-def test_a_dpkg_that_was_cut_off_is_mended_first(node: Pretended) -> None:
+def test_a_dpkg_that_was_cut_off_is_repaired_first(node: Pretended) -> None:
     node.put("/var/lib/dpkg/updates/0001", "")
     assert DpkgRecords(node.node()).is_broken
     assert node.do(InstallPackages(["zsh"]), InstallPackages(["zsh"])) == [True, False]

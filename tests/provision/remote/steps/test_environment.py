@@ -159,7 +159,7 @@ def test_a_wheel_that_was_damaged_on_the_disk_is_asked_for_again(node: Pretended
 
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
-def test_damage_to_any_of_its_files_is_found_and_mended(node: Pretended, damage) -> None:
+def test_damage_to_any_of_its_files_is_found_and_repaired(node: Pretended, damage) -> None:
     step = MakeEnvironment(PLACE, wheels(node), "App")
     node.do(step)
     place = node.at(PLACE)
