@@ -11,7 +11,7 @@ from picluster.core.console.glyphs import Glyphs
 from picluster.core.console.palette import PLAIN, QUIET
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.vitals import unwell
+from picluster.core.vitals import is_unhealthy
 from picluster.lights.boards import LEDS_PART, ONBOARD, Colour, Wiring
 from picluster.lights.colour_fallback import AMBER_OF_TWO, Colours, Glow, adapt_light_to_lamp, assign_panel_lights
 from picluster.lights.lamp_glyphs import LAMPS, get_lit_style
@@ -60,10 +60,10 @@ def compute_glows(node: NodeView, wiring: Wiring, nodes: Sequence[NodeView]) -> 
     lamps = LampLayout.from_wiring(wiring).lamps
     # An observer may have received nothing from it yet: then the node may be without power.
     is_dark = (node.state is NodeState.STARTING and node.heard_s is None) or have_leds_failed(node)
-    own_light = LIGHTS[NodeState.SILENT] if is_dark else light_of(node, unwell=unwell(node.vitals))
+    own_light = LIGHTS[NodeState.SILENT] if is_dark else light_of(node, unhealthy=is_unhealthy(node.vitals))
     lights: Sequence[Light] = [own_light] * len(lamps)
     if wiring.panel and own_light.colour is not None:
-        lights = assign_panel_lights(nodes, len(lamps), [other.name for other in nodes if unwell(other.vitals)])
+        lights = assign_panel_lights(nodes, len(lamps), [other.name for other in nodes if is_unhealthy(other.vitals)])
     return [adapt_light_to_lamp(light, colours) for light, colours in zip(lights, lamps, strict=True)]
 
 

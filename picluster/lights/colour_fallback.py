@@ -55,25 +55,25 @@ def adapt_light_to_lamp(light: Light, colours: Collection[Colour]) -> Glow:
     return Glow(Colours(colours), Pattern.FAST if light.colour is Colour.RED else light.pattern)
 
 
-def assign_panel_lights(nodes: Iterable[NodeView], lamp_count: int, unwell: Collection[str]) -> tuple[Light, ...]:
+def assign_panel_lights(nodes: Iterable[NodeView], lamp_count: int, unhealthy: Collection[str]) -> tuple[Light, ...]:
     """Return the light for each lamp of a panel, which shows one node per lamp in the order of the inventory.
 
     If there are more nodes than lamps, the last lamp shows the most urgent of the rest; lamps without a node stay dark.
-    `unwell` has the names of the nodes with a bad sensor reading.
+    `unhealthy` has the names of the nodes with a bad sensor reading.
     """
     if not lamp_count:
         return ()
-    lights = [_choose_panel_light(node, unwell=node.name in unwell) for node in nodes]
+    lights = [_choose_panel_light(node, unhealthy=node.name in unhealthy) for node in nodes]
     single_lights = lights[: lamp_count - 1]
     remaining_lights = lights[lamp_count - 1 :]
     shown = [*single_lights, max(remaining_lights, key=_rank_urgency)] if remaining_lights else single_lights
     return (*shown, *[LIGHTS[NodeState.LEFT]] * (lamp_count - len(shown)))
 
 
-def _choose_panel_light(node: NodeView, *, unwell: bool) -> Light:
-    """Return a node's light on a panel: its usual one, but a red blip instead of darkness if the node is silent. `unwell`
+def _choose_panel_light(node: NodeView, *, unhealthy: bool) -> Light:
+    """Return a node's light on a panel: its usual one, but a red blip instead of darkness if the node is silent. `unhealthy`
     means that a sensor reading is bad, and turns the light of the node's state red, unless it is dark."""
-    return LOST if node.state is NodeState.SILENT else light_of(node, unwell=unwell)
+    return LOST if node.state is NodeState.SILENT else light_of(node, unhealthy=unhealthy)
 
 
 def _rank_urgency(light: Light) -> tuple[int, int]:

@@ -11,7 +11,7 @@ people who cannot tell red from green and for lamps of a single colour:
     blip         gone, as the panel of another board shows it
     dark         gone
 
-A bad sensor reading (`unwell`) turns the light of any state red but keeps its pattern, so that a hot holder still shows
+A bad sensor reading (`unhealthy`) turns the light of any state red but keeps its pattern, so that a hot holder still shows
 that it holds.
 
 No lamp flashes more than three times in any second, the limit for safe flashing (WCAG 2.2, success criterion 2.3.1), and
@@ -84,12 +84,12 @@ LOST = Light(Colour.RED, Pattern.BLIP, "gone: without power, or unreachable")
 """The light of a silent node on a panel, where a dark lamp among others is easily overlooked."""
 
 
-def light_of(node: NodeView | None, *, unwell: bool = False) -> Light:
+def light_of(node: NodeView | None, *, unhealthy: bool = False) -> Light:
     """Return the colour and pattern with which a board shows the state of its own node.
 
     `node` is None if its agent does not answer. That, and a node that is identifying itself, have fixed lights. A service
-    that is not well changes the light of a holder or a ready node. `unwell` means that a sensor reading is bad, and turns a
-    state's light red, unless it is dark.
+    that is not well changes the light of a holder or a ready node. `unhealthy` means that a sensor reading is bad, and turns
+    a state's light red, unless it is dark.
     """
     if node is None:
         return NO_AGENT
@@ -100,7 +100,7 @@ def light_of(node: NodeView | None, *, unwell: bool = False) -> Light:
         light = SERVICE_DOWN
     elif node.unwell_services and node.state is NodeState.READY:
         light = replace(LIGHTS[NodeState.DEGRADED], reason="alive, but a service on this board is unhealthy")
-    if unwell and light.colour is not None:
+    if unhealthy and light.colour is not None:
         return replace(light, colour=Colour.RED, reason=f"{light.reason}; red: the board is unhealthy")
     return light
 

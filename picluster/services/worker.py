@@ -23,7 +23,7 @@ from picluster.core.model.services import Check, RunMode, Service, ServiceReport
 from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 
-ACTIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL)
+ACTIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNHEALTHY)
 PORTS_S = 5
 """How often the ports of a service without a check are looked at."""
 QUICK_S = 0.05

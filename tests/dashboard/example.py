@@ -245,7 +245,7 @@ SERVICES = replace(
             "dns",
             (
                 ServiceNodeView("pi2", ServiceState.RUNNING, 266_000),
-                ServiceNodeView("pi4", ServiceState.UNWELL, 12, "no answer for router.lan"),
+                ServiceNodeView("pi4", ServiceState.UNHEALTHY, 12, "no answer for router.lan"),
             ),
         ),
         ServiceView(

@@ -48,14 +48,14 @@ def test_blue_is_all_colours_where_there_is_none() -> None:
 
 
 @pytest.mark.parametrize("colours", [combination for size in (1, 2, 3, 4) for combination in combinations(Colour, size)])
-def test_no_lamp_hides_that_a_board_is_unwell(colours: tuple[Colour, ...]) -> None:
+def test_no_lamp_hides_that_a_board_is_unhealthy(colours: tuple[Colour, ...]) -> None:
     for state in (NodeState.HOLDER, NodeState.READY, NodeState.WITNESS, NodeState.STANDBY):
-        well, unwell = (adapt_light_to_lamp(light_of(node(state), unwell=bad), colours) for bad in (False, True))
-        assert well != unwell
+        well, unhealthy = (adapt_light_to_lamp(light_of(node(state), unhealthy=bad), colours) for bad in (False, True))
+        assert well != unhealthy
 
 
 def test_a_hot_holder_still_shows_that_it_holds() -> None:
-    light = light_of(node(NodeState.HOLDER), unwell=True)
+    light = light_of(node(NodeState.HOLDER), unhealthy=True)
     assert (light.colour, light.pattern) == (RED, Pattern.SOLID)
 
 
@@ -71,8 +71,8 @@ def test_a_glow_is_dark_between_its_flashes() -> None:
 # ── panels ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def shown(*states: NodeState, lamps: int, unwell: tuple[str, ...] = ()) -> tuple[Light, ...]:
-    return assign_panel_lights([node(state, f"pi{number}") for number, state in enumerate(states, 1)], lamps, unwell)
+def shown(*states: NodeState, lamps: int, unhealthy: tuple[str, ...] = ()) -> tuple[Light, ...]:
+    return assign_panel_lights([node(state, f"pi{number}") for number, state in enumerate(states, 1)], lamps, unhealthy)
 
 
 def test_a_panel_has_a_lamp_for_each_node_in_their_order() -> None:
@@ -89,7 +89,7 @@ def test_lamps_without_a_node_stay_dark() -> None:
 
 
 def test_a_panel_shows_who_is_gone_and_who_is_hot() -> None:
-    gone, hot = shown(NodeState.SILENT, NodeState.HOLDER, lamps=2, unwell=("pi2",))
+    gone, hot = shown(NodeState.SILENT, NodeState.HOLDER, lamps=2, unhealthy=("pi2",))
     assert gone == LOST
     assert (hot.colour, hot.pattern) == (RED, Pattern.SOLID)
 

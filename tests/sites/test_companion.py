@@ -77,7 +77,7 @@ def companion(tmp_path, monkeypatch):
 def test_it_tells_whether_a_service_wants_requests(companion, tmp_path):
     assert companion.tells(picture()) == "ready up"
     assert companion.tells(picture(NodeState.STANDBY)) == "drain"
-    assert companion.tells(picture(service=ServiceState.UNWELL)) == "maint"
+    assert companion.tells(picture(service=ServiceState.UNHEALTHY)) == "maint"
     assert companion.tells(None) == "ready up", "the agent restarts, and the service goes on"
     (tmp_path / "photos").touch()
     assert companion.tells(picture()) == "maint", "it is about to stop"

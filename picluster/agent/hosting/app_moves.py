@@ -162,13 +162,15 @@ class AppMoves:
     def _has_part_failed(self, part: Service, reports: Reports, passed: Collection[str]) -> bool:
         """Return whether a part is in trouble that no starting dependency explains, or takes far too long to start.
 
-        `passed` names the parts whose check has passed in their present run. An unwell part that is not among them counts as
-        starting.
+        `passed` names the parts whose check has passed in their present run. An unhealthy part that is not among them counts
+        as starting.
         """
         report = reports[part.name]
-        if report.state is ServiceState.UNWELL and report.find_reason(Code.UNREACHABLE):
+        if report.state is ServiceState.UNHEALTHY and report.find_reason(Code.UNREACHABLE):
             return True
-        is_late = report.state is ServiceState.STARTING or (report.state is ServiceState.UNWELL and part.name not in passed)
+        is_late = report.state is ServiceState.STARTING or (
+            report.state is ServiceState.UNHEALTHY and part.name not in passed
+        )
         if is_late or not report.state.is_trouble:
             return is_late and not may_continue_start(report.for_s, part.start_s)
         if self._cannot_start(report):
@@ -204,5 +206,5 @@ def _is_starting(part: Service, report: ServiceReport, unchecked_s: int) -> bool
     `unchecked_s` is the time allowed to a part without a check or a port, which does not tell when it is ready.
     """
     within_s = CHECKED_GRACE_S if part.check or part.tcp_port else unchecked_s
-    is_young = report.state in (ServiceState.RUNNING, ServiceState.UNWELL) and report.for_s < within_s
+    is_young = report.state in (ServiceState.RUNNING, ServiceState.UNHEALTHY) and report.for_s < within_s
     return report.state is ServiceState.STARTING or (is_young and not report.find_reason(Code.WORK_DONE))

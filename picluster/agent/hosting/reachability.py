@@ -17,7 +17,7 @@ from picluster.core.model.services import Service, ServiceReport, ServiceState
 OWN_KEPT_NS = 45 * NS_PER_S
 PEER_KEPT_NS = 15 * NS_PER_S
 REPAIR_NS = 15 * NS_PER_S
-"""The node gets so long to fix its own rules, before a service that nobody reaches counts as unwell."""
+"""The node gets so long to fix its own rules, before a service that nobody reaches counts as unhealthy."""
 CONTAINERS = ""
 """Stands for the way to any container that has a network of its own."""
 
@@ -67,7 +67,7 @@ class Reachability:
 
     def judge_report(self, now_ns: int, service: Service, report: ServiceReport) -> ServiceReport:
         """Return the report of a service that clients do not reach here, or may not, with that reason. One that runs
-        becomes unwell. For one that is stopped this is only a doubt, since its own ports were not probed."""
+        becomes unhealthy. For one that is stopped this is only a doubt, since its own ports were not probed."""
         if not self._blocked_ns:
             return report
         self._update_blocked_ways(now_ns)
@@ -79,5 +79,5 @@ class Reachability:
         reason = make_reason(Code.UNREACHABLE, "its port" if way else "containers")
         if is_running:
             is_lasting = now_ns >= self._blocked_ns[way] + REPAIR_NS
-            return report.with_state(ServiceState.UNWELL if is_lasting else report.state, reason, *report.reasons)
+            return report.with_state(ServiceState.UNHEALTHY if is_lasting else report.state, reason, *report.reasons)
         return report.with_state(report.state, reason, *report.reasons) if report.state is ServiceState.STOPPED else report

@@ -1,6 +1,6 @@
 """Whether a service whose unit is active also answers, by the results of its checks.
 
-    with a check        it is starting until the check has passed; if that takes longer than `start_s`, it is unwell
+    with a check        it is starting until the check has passed; if that takes longer than `start_s`, it is unhealthy
     with a TCP port     it is starting until the port accepts a connection, for `start_s` at most
     with neither        likewise, if the companion finds the port that a proxy calls; otherwise for a few seconds
 
@@ -77,7 +77,7 @@ class Readiness:
 
     def judge_report(self, now_ns: int, service: Service, report: ServiceReport) -> ServiceReport:
         """Return the executor's report of a running unit, with the state that the checks show: starting, running or
-        unwell."""
+        unhealthy."""
         check = service.check
         up_s = (now_ns - self.began_ns) / NS_PER_S
         silent_s = (now_ns - (self.found_ns if self.checked_ns is None else self.checked_ns)) / NS_PER_S
@@ -85,9 +85,9 @@ class Readiness:
         if is_silent and self.checked_ns is None:
             return _replace_state(report, ServiceState.RUNNING, Reason(Code.NOT_CHECKED))
         if is_silent:
-            return _replace_state(report, ServiceState.UNWELL, Reason(Code.CHECKS_STOPPED))
+            return _replace_state(report, ServiceState.UNHEALTHY, Reason(Code.CHECKS_STOPPED))
         if self.problem and (self.passed_ns is not None or check is None or up_s >= service.start_s):
-            return _replace_state(report, ServiceState.UNWELL, make_reason(Code.CHECK_FAILED, self.problem))
+            return _replace_state(report, ServiceState.UNHEALTHY, make_reason(Code.CHECK_FAILED, self.problem))
         if self.passed_ns is not None and self.answers_since_ns is not None:
             for_s = (now_ns - self.answers_since_ns) // NS_PER_S
             return replace(report, for_s=for_s, passed_s=(now_ns - self.passed_ns) / NS_PER_S)

@@ -97,7 +97,7 @@ class ServiceEvents:
             yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, addresses.get(name, ""), service=name)
 
     def build_state_event(self, report: ServiceReport, address: str, explain_stop: Callable[[], str]) -> Event:
-        """Return the event which says that a service runs, is unwell, has failed or has stopped.
+        """Return the event which says that a service runs, is unhealthy, has failed or has stopped.
 
         `explain_stop` returns why picluster has stopped the service, or an empty string.
         """
@@ -108,7 +108,7 @@ class ServiceEvents:
             event = Event(EventKind.SERVICE_UP, Severity.INFO, f"{name} runs on {node}", address, service=name)
             return self._paused.explain_start(event)
         headline = {
-            ServiceState.UNWELL: f"{name} is unhealthy on {node}",
+            ServiceState.UNHEALTHY: f"{name} is unhealthy on {node}",
             ServiceState.FAILED: f"{name} has failed on {node}",
         }.get(state, f"{name} is no longer running on {node}")
         severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD

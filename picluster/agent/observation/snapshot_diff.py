@@ -78,7 +78,7 @@ class SnapshotDiff:
 
     def _describe_node_changes(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[ClusterChange]:
         """Yield a message for each node whose packet loss has changed since the previous snapshot, or that has gone, become
-        unwell, returned or recovered. Returns are left out while the observer is `arriving`."""
+        unhealthy, returned or recovered. Returns are left out while the observer is `arriving`."""
         for node in snapshot.nodes:
             before = self._nodes.get(node.name)
             yield from _describe_link_change(before, node)

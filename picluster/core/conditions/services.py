@@ -73,7 +73,7 @@ FIXES = {
     Code.LAYER_UNKNOWN: ("To keep those files, upgrade", UP_COMMAND),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
-"""The advice and command for each reason why a service is unwell. All other reasons point to the service's log."""
+"""The advice and command for each reason why a service is unhealthy. All other reasons point to the service's log."""
 SEE_LOG_FIX = ("See its log", "picluster services logs {part}")
 ENDED_FIX = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_FIX[1])
 """A container that is not restarted gets no trial of a fresh layer."""
@@ -138,10 +138,10 @@ def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Con
             )
         case Availability.DOWN:
             return _explain_outage(service, snapshot, text)
-        case Availability.UNWELL_ON_HOLDER:
-            return _build_condition(ConditionKind.SERVICE_DEGRADED, service, text, service.unwell_reports, is_severe=True)
-        case Availability.UNWELL_ELSEWHERE:
-            return _build_condition(ConditionKind.SERVICE_DEGRADED, service, text, service.unwell_reports)
+        case Availability.UNHEALTHY_ON_HOLDER:
+            return _build_condition(ConditionKind.SERVICE_DEGRADED, service, text, service.unhealthy_reports, is_severe=True)
+        case Availability.UNHEALTHY_ELSEWHERE:
+            return _build_condition(ConditionKind.SERVICE_DEGRADED, service, text, service.unhealthy_reports)
 
 
 def judge_service_severity(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:

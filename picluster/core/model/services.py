@@ -229,7 +229,7 @@ class ServiceState(enum.Enum):
     STARTING = "starting"
     """The service's unit is starting, or the service does not answer yet."""
     RUNNING = "running"
-    UNWELL = "unwell"
+    UNHEALTHY = "unwell"
     """The service runs, and its check fails."""
     STOPPING = "stopping"
     FAILED = "failed"
@@ -240,12 +240,12 @@ class ServiceState(enum.Enum):
     @property
     def can_run(self) -> bool:
         """Whether the service runs or could run on the node, so that its address may go there."""
-        return self not in (ServiceState.FAILED, ServiceState.MISSING, ServiceState.UNWELL)
+        return self not in (ServiceState.FAILED, ServiceState.MISSING, ServiceState.UNHEALTHY)
 
     @property
     def is_trouble(self) -> bool:
         """Whether the service has failed, or does not pass its health check."""
-        return self in (ServiceState.FAILED, ServiceState.UNWELL)
+        return self in (ServiceState.FAILED, ServiceState.UNHEALTHY)
 
 
 @frozen_dataclass

@@ -23,7 +23,7 @@ from picluster.core.model.vitals import PartFailure, Vitals
 
 STATE_PHRASES = {
     ServiceState.STARTING: "starting on",
-    ServiceState.UNWELL: "unhealthy on",
+    ServiceState.UNHEALTHY: "unhealthy on",
     ServiceState.STOPPING: "stopping on",
     ServiceState.FAILED: "failed on",
 }
@@ -76,11 +76,11 @@ class Availability(enum.Enum):
     """How far a service does its work. `picluster.core.conditions.services` says why, and what fixes it."""
 
     FULL = enum.auto()
-    UNWELL_ELSEWHERE = enum.auto()
+    UNHEALTHY_ELSEWHERE = enum.auto()
     """The service answers its clients, but fails on another node."""
     SIDE_PART_DOWN = enum.auto()
     """The service runs nowhere, and its app runs without it."""
-    UNWELL_ON_HOLDER = enum.auto()
+    UNHEALTHY_ON_HOLDER = enum.auto()
     """The service runs, but not on the node that its clients reach."""
     DOWN = enum.auto()
     STOPPED = enum.auto()
@@ -88,9 +88,9 @@ class Availability(enum.Enum):
 
 AVAILABILITIES = {
     Availability.FULL: Judgement(Severity.INFO),
-    Availability.UNWELL_ELSEWHERE: KINDS[ConditionKind.SERVICE_DEGRADED],
+    Availability.UNHEALTHY_ELSEWHERE: KINDS[ConditionKind.SERVICE_DEGRADED],
     Availability.SIDE_PART_DOWN: KINDS[ConditionKind.SERVICE_DEGRADED],
-    Availability.UNWELL_ON_HOLDER: judge_kind(ConditionKind.SERVICE_DEGRADED, is_severe=True),
+    Availability.UNHEALTHY_ON_HOLDER: judge_kind(ConditionKind.SERVICE_DEGRADED, is_severe=True),
     Availability.DOWN: KINDS[ConditionKind.SERVICE_DOWN],
     Availability.STOPPED: KINDS[ConditionKind.SERVICE_STOPPED],
 }
@@ -314,7 +314,7 @@ class ServiceView:
     @property
     def active_on(self) -> tuple[str, ...]:
         """The nodes on which the service has processes, whether it answers or not."""
-        active_states = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL)
+        active_states = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNHEALTHY)
         return tuple(node.node for node in self.nodes if node.state in active_states)
 
     @property
@@ -323,7 +323,7 @@ class ServiceView:
         return [report for report in self.nodes if self.run is RunMode.EVERYWHERE and report.node not in self.runs_on]
 
     @property
-    def unwell_reports(self) -> list[ServiceNodeView]:
+    def unhealthy_reports(self) -> list[ServiceNodeView]:
         """The reports of the nodes on which the service has failed or is unhealthy, or else its `absent_reports`."""
         return [report for report in self.nodes if report.state.is_trouble] or self.absent_reports
 
@@ -417,12 +417,12 @@ class ClusterSnapshot:
             main_parts = (part for part in self.services if part.app == service.app and not part.is_side_part)
             app_runs = service.is_side_part and all(part.runs_on for part in main_parts)
             return Availability.SIDE_PART_DOWN if app_runs else Availability.DOWN
-        if not service.unwell_reports:
+        if not service.unhealthy_reports:
             return Availability.FULL
         floating = self.find_address(service.address)
         holder_states = {report.state for report in service.nodes if floating and report.node == floating.holder}
         fails_on_holder = holder_states - {ServiceState.RUNNING, *CHANGING_STATES}
-        return Availability.UNWELL_ON_HOLDER if fails_on_holder else Availability.UNWELL_ELSEWHERE
+        return Availability.UNHEALTHY_ON_HOLDER if fails_on_holder else Availability.UNHEALTHY_ELSEWHERE
 
     @property
     def health(self) -> Health:

@@ -18,7 +18,7 @@ from picluster.core.texts.moves import describe_cause
 
 STATES_BY_RELEVANCE = (
     ServiceState.STARTING,
-    ServiceState.UNWELL,
+    ServiceState.UNHEALTHY,
     ServiceState.STOPPING,
     ServiceState.FAILED,
     ServiceState.MISSING,

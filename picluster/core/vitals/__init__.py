@@ -1,10 +1,13 @@
 """Judges a board's sensor readings: raw values in, verdicts out, each with its reason and what to do. Pure.
 
-`judge` returns all readings, `troubles` those that are not good, `worst` the worst verdict; `unwell` is a yes or no for
+`judge` returns all readings, `troubles` those that are not good, `worst` the worst verdict; `is_unhealthy` is a boolean for
 lamps.
 """
 
 from picluster.core.vitals.reading import Reading, Verdict, troubles, worst
-from picluster.core.vitals.verdicts import judge, unwell
+from picluster.core.vitals.verdicts import is_unhealthy, judge
 
-__all__ = ["Reading", "Verdict", "judge", "troubles", "unwell", "worst"]
+unwell = is_unhealthy
+"""The name that earlier releases exported."""
+
+__all__ = ["Reading", "Verdict", "is_unhealthy", "judge", "troubles", "unwell", "worst"]

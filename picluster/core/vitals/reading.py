@@ -46,5 +46,5 @@ def worst(readings: Iterable[Reading]) -> Verdict:
 
 def troubles(readings: Iterable[Reading]) -> Sequence[Reading]:
     """Return the readings that are a warning or bad, the bad ones first."""
-    unwell = [reading for reading in readings if reading.verdict in (Verdict.BAD, Verdict.WARNING)]
-    return sorted(unwell, key=lambda reading: _RANKS.index(reading.verdict))
+    unhealthy = [reading for reading in readings if reading.verdict in (Verdict.BAD, Verdict.WARNING)]
+    return sorted(unhealthy, key=lambda reading: _RANKS.index(reading.verdict))

@@ -55,7 +55,7 @@ def judge(vitals: Vitals | None, slack_ms: float = Timing().slack_ms) -> tuple[R
     )
 
 
-def unwell(vitals: Vitals | None) -> bool:
+def is_unhealthy(vitals: Vitals | None) -> bool:
     """Tell whether any of the board's sensor readings is bad."""
     return worst(judge(vitals)) is Verdict.BAD
 

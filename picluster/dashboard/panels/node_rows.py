@@ -28,7 +28,7 @@ class NodeRow:
     @property
     def light(self) -> Light:
         """The pattern that the LEDs of the node's board show."""
-        return light_of(self.node, unwell=bool(self.troubles) and self.troubles[0].verdict is Verdict.BAD)
+        return light_of(self.node, unhealthy=bool(self.troubles) and self.troubles[0].verdict is Verdict.BAD)
 
     def draw_leds(self, frame: Frame, width: int = 0) -> list[Piece]:
         """Return the LEDs of the node's board, or the glyph of its state if they are not known, and spaces up to `width`."""

@@ -19,7 +19,7 @@ STATE_CODES = {
     ServiceState.STOPPED: 1,
     ServiceState.STARTING: 2,
     ServiceState.RUNNING: 3,
-    ServiceState.UNWELL: 4,
+    ServiceState.UNHEALTHY: 4,
     ServiceState.STOPPING: 5,
     ServiceState.FAILED: 6,
     ServiceState.MISSING: 7,

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.core.measures import NS_PER_S
-from picluster.core.vitals import unwell
+from picluster.core.vitals import is_unhealthy
 from picluster.errors import ControlError
 from picluster.lights.button import ButtonState
 from picluster.lights.colour_fallback import Colours, adapt_light_to_lamp, assign_panel_lights
@@ -84,6 +84,6 @@ class LedController:
                 nodes = self._watch.get_snapshot().nodes
             except ControlError:
                 return [light_of(None)] * count
-            return assign_panel_lights(nodes, count, [node.name for node in nodes if unwell(node.vitals)])
+            return assign_panel_lights(nodes, count, [node.name for node in nodes if is_unhealthy(node.vitals)])
         node = self._watch.get_node_view()
-        return [light_of(node, unwell=node is not None and unwell(node.vitals))] * count
+        return [light_of(node, unhealthy=node is not None and is_unhealthy(node.vitals))] * count

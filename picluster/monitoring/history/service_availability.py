@@ -20,7 +20,7 @@ from picluster.monitoring.history.events import EventRecord
 from picluster.monitoring.history.holders import Span, State, merge_spans
 from picluster.monitoring.history.takeovers import happened_us
 
-FAULTS = (ServiceState.FAILED.value, ServiceState.UNWELL.value)
+FAULTS = (ServiceState.FAILED.value, ServiceState.UNHEALTHY.value)
 """Reasons that may also be reported for a service that has not run before."""
 SERVICE_DISCOVERY_US = 15_000_000
 """How long a restarted agent may take to find out which services run."""

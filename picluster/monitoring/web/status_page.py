@@ -216,8 +216,8 @@ def _render_last_move(workload: Workload) -> Markup | None:
 def _render_nodes(snapshot: ClusterSnapshot) -> Markup:
     """Render the list of nodes, each with the lamp that its board shows."""
     readings = {node.name: judge(node.vitals, snapshot.slack_ms) for node in snapshot.nodes}
-    unwell = [name for name, node_readings in readings.items() if worst(node_readings) is Verdict.BAD]
-    lights = zip(snapshot.nodes, assign_panel_lights(snapshot.nodes, len(snapshot.nodes), unwell), strict=True)
+    unhealthy = [name for name, node_readings in readings.items() if worst(node_readings) is Verdict.BAD]
+    lights = zip(snapshot.nodes, assign_panel_lights(snapshot.nodes, len(snapshot.nodes), unhealthy), strict=True)
     return element("ul", *(_render_node(snapshot, node, light, readings[node.name]) for node, light in lights))
 
 

@@ -95,7 +95,7 @@ def wait_until_services_answer(
                 continue
             watch(view)
             states = {node_view.state for node_view in view.nodes}
-            is_due = wait.waited_s >= (JOINING_S if ServiceState.UNWELL in states else SIDE_CHECK_S)
+            is_due = wait.waited_s >= (JOINING_S if ServiceState.UNHEALTHY in states else SIDE_CHECK_S)
             if is_due and _lacks_only_a_side_check(view, services):
                 silent.append(replace(_build_silent_service(service, view, None), is_minor=True))
                 continue
@@ -169,13 +169,15 @@ class _LateStarts:
         long the wait has lasted. `views` has all services by name: while a dependency does not run yet, the lack of
         progress does not count.
         """
-        nodes = [node_view.node for node_view in view.nodes if node_view.state in (*CHANGING_STATES, ServiceState.UNWELL)]
+        nodes = [node_view.node for node_view in view.nodes if node_view.state in (*CHANGING_STATES, ServiceState.UNHEALTHY)]
         if not nodes or service.name in self._given_up:
             return False
         if any(name in views and not views[name].runs_on and not views[name].stopped for name in service.after):
             return may_continue_start(waited_s, service.start_s)  # its own time has not begun
-        is_unwell = any(node_view.state is ServiceState.UNWELL for node_view in view.nodes)
-        if waited_s >= self._deadlines_s.setdefault(service.name, waited_s + (ABSENT_S if is_unwell else service.start_s)):
+        is_unhealthy = any(node_view.state is ServiceState.UNHEALTHY for node_view in view.nodes)
+        if waited_s >= self._deadlines_s.setdefault(
+            service.name, waited_s + (ABSENT_S if is_unhealthy else service.start_s)
+        ):
             has_progressed = partial(self.is_at_work, service, nodes[0])
             if service.name not in self._unhealthy_from_start and may_continue_start(
                 waited_s, service.start_s, has_progressed
@@ -183,7 +185,7 @@ class _LateStarts:
                 self._deadlines_s[service.name] += service.start_s
             else:
                 self._given_up.add(service.name)
-        if is_unwell and waited_s < JOINING_S:
+        if is_unhealthy and waited_s < JOINING_S:
             self._unhealthy_from_start.add(service.name)
         return service.name not in self._given_up
 

@@ -25,7 +25,7 @@ Show = Callable[[str], None]
 """Is told what a longer wait is for."""
 Watch = Callable[[ServiceView], None]
 """Gets each state of a service that is waited for."""
-ALIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL, ServiceState.STOPPING)
+ALIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNHEALTHY, ServiceState.STOPPING)
 
 
 def get_service_view(snapshot: ClusterSnapshot, service: str) -> ServiceView:
@@ -192,7 +192,7 @@ def describe_broken_change(
     """
     for service in snapshot.services:
         for report in service.nodes if service.unit in changing else ():
-            is_troubled = report.state in (ServiceState.FAILED, ServiceState.UNWELL)
+            is_troubled = report.state in (ServiceState.FAILED, ServiceState.UNHEALTHY)
             if is_troubled and report.node in asked_nodes and report.node not in changing[service.unit]:
                 state = describe_state(report)
                 return f"{service.name} with its new files: {state}. See picluster services logs {service.name}"

@@ -69,7 +69,7 @@ def _list_ways_to(service: Service, node: NodeView, snapshot: ClusterSnapshot) -
     floating = snapshot.find_address(service.address)
     is_holder = floating is not None and floating.holder == node.name
     is_up = report.state is ServiceState.RUNNING or (
-        report.state is ServiceState.UNWELL and report.find_reason(Code.UNREACHABLE)
+        report.state is ServiceState.UNHEALTHY and report.find_reason(Code.UNREACHABLE)
     )
     is_bridged = service.container is not None and not service.container.uses_host_network
     if is_bridged and not host.startswith("["):

@@ -92,7 +92,7 @@ def test_a_pause_fails_no_check():
     assert state_after_a_failed_check(180) is ServiceState.RUNNING
     assert bench.told(EventKind.SERVICE_UP)[-1].text.startswith("home resumed after a pause of 3 min")
     assert len(bench.told(EventKind.SERVICE_DOWN)) == 1
-    assert state_after_a_failed_check(20) is ServiceState.UNWELL
+    assert state_after_a_failed_check(20) is ServiceState.UNHEALTHY
 
 
 def test_a_successor_ends_it_and_the_kill_does_not_blame_the_app():

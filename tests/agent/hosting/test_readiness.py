@@ -10,7 +10,7 @@ pytestmark = pytest.mark.slow
 
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\nstart_s = 20\n'
 CHECK = "check = { tcp = 80 }\n"
-STARTING, RUNNING, UNWELL = ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL
+STARTING, RUNNING, UNHEALTHY = ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNHEALTHY
 
 
 def just_started(more=""):
@@ -47,10 +47,10 @@ def test_a_start_may_take_start_s_and_later_failures_count_at_once():
     bench = just_started(CHECK)
     assert check(bench, "refused") is STARTING
     bench.run(20_000)
-    assert check(bench, "refused") is UNWELL
+    assert check(bench, "refused") is UNHEALTHY
     bench = just_started(CHECK)
     check(bench, passed=True)
-    assert check(bench, "refused") is UNWELL
+    assert check(bench, "refused") is UNHEALTHY
 
 
 def test_without_a_check_or_a_port_it_runs_when_the_port_that_a_proxy_calls_answers():

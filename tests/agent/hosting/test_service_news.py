@@ -29,8 +29,8 @@ def test_a_service_begins_elsewhere():
     assert news(RUNS, IDLE, arriving=True) == []
 
 
-def test_a_service_is_unwell_or_was_stopped():
-    unwell = picture(pi1=ServiceState.UNWELL)
-    assert news(RUNS, unwell, unwell) == [(Severity.BAD, "home unhealthy on pi1: no answer")]
+def test_a_service_is_unhealthy_or_was_stopped():
+    unhealthy = picture(pi1=ServiceState.UNHEALTHY)
+    assert news(RUNS, unhealthy, unhealthy) == [(Severity.BAD, "home unhealthy on pi1: no answer")]
     stopped = picture(stopped=True, pi1=ServiceState.STOPPED)
     assert news(RUNS, stopped, stopped) == [(Severity.INFO, "home was stopped by hand")]

@@ -236,7 +236,7 @@ def test_what_a_check_finds_counts():
     bench = holding()
     bench.agent.services.record_check(bench.clock.ns, "home", "no answer to http://localhost/")
     [service] = bench.agent.build_snapshot("12:00").services
-    assert service.nodes[0].state is ServiceState.UNWELL
+    assert service.nodes[0].state is ServiceState.UNHEALTHY
     assert "no answer" in service.nodes[0].note
     bench.agent.services.record_check(bench.clock.ns, "home", "")
     assert bench.agent.build_snapshot("12:00").services[0].runs_on == ("pi1",)
@@ -268,7 +268,7 @@ def test_a_board_that_hangs_is_noticed_by_the_silence_of_its_checks():
     bench.agent.services.record_check(bench.clock.ns, "home", "")
     bench.run(40_000)
     state = bench.agent.build_snapshot("12:00").services[0].nodes[0]
-    assert (state.state, "hung" in state.note) == (ServiceState.UNWELL, True)
+    assert (state.state, "hung" in state.note) == (ServiceState.UNHEALTHY, True)
 
 
 def test_agents_of_0_1_0_are_not_told_what_they_cannot_read():
@@ -359,8 +359,8 @@ def test_each_change_of_a_service_is_told_once():
     assert [one.event.text for one in events if one.event.service] == ["home runs on pi1"]
     events.clear()
     for state, note in (
-        (ServiceState.UNWELL, "no answer"),
-        (ServiceState.UNWELL, "no answer"),
+        (ServiceState.UNHEALTHY, "no answer"),
+        (ServiceState.UNHEALTHY, "no answer"),
         (ServiceState.RUNNING, ""),
         (ServiceState.STOPPING, ""),
         (ServiceState.STOPPED, ""),

@@ -152,7 +152,7 @@ def test_the_list_has_one_entry_for_an_app_until_a_container_fails(desk):
         views = [ServiceView(part.name, part.unit, part.run, part.address, reports[part], app=part.app) for part in reports]
         return [name for name, _ in list_app_rows(views)]
 
-    assert (names(RUNNING), names(ServiceState.UNWELL)) == (["news"], ["news/web", "news/db"])
+    assert (names(RUNNING), names(ServiceState.UNHEALTHY)) == (["news"], ["news/web", "news/db"])
 
 
 def test_a_tool_for_docker_is_not_said_to_survive(desk, capsys):

@@ -58,7 +58,7 @@ class ServicesStage(Stage):
         nodes = tuple(NodeView(one, Role.MEMBER, True, NodeState.READY) for one in NAMES)
         broken = dict(zip(NAMES, (text == "broken" for text in self.texts()), strict=True))
         there = (
-            ServiceNodeView(one, ServiceState.UNWELL if broken[one] else ServiceState.RUNNING, 9, "no answer", LATER_S)
+            ServiceNodeView(one, ServiceState.UNHEALTHY if broken[one] else ServiceState.RUNNING, 9, "no answer", LATER_S)
             for one in NAMES
         )
         service = ServiceView("names", NAMES_SERVICE.unit, NAMES_SERVICE.run, None, tuple(there))

@@ -16,7 +16,7 @@ from picluster.core.model.snapshot import (
 
 NAMES = ("pi1", "pi2", "pi3")
 RUNNING, STOPPED, STARTING = ServiceState.RUNNING, ServiceState.STOPPED, ServiceState.STARTING
-FAILED, UNWELL, MISSING = ServiceState.FAILED, ServiceState.UNWELL, ServiceState.MISSING
+FAILED, UNHEALTHY, MISSING = ServiceState.FAILED, ServiceState.UNHEALTHY, ServiceState.MISSING
 SILENT = {"state": NodeState.SILENT}
 
 

@@ -23,7 +23,7 @@ from tests.core.conditions.snapshots import (
     SILENT,
     STARTING,
     STOPPED,
-    UNWELL,
+    UNHEALTHY,
     cluster,
     everywhere,
     once,
@@ -96,7 +96,7 @@ KINDS = {
     ],
     ConditionKind.SERVICE_DOWN: [
         (cluster(once(FAILED)), BAD, DEGRADED, LOG),
-        (cluster(once(UNWELL, STARTING)), BAD, DEGRADED, LOG),
+        (cluster(once(UNHEALTHY, STARTING)), BAD, DEGRADED, LOG),
         (cluster(once(STOPPED), holder=None), BAD, DOWN, "wiki is down: no node holds 192.0.2.50"),
         (cluster(once(FULL), holder=None), BAD, DOWN, "Delete files on that card."),
         (cluster(once(BEHIND, BEHIND, None), pi3=SILENT), BAD, DEGRADED, "If pi3 is permanently lost: picluster recover"),
@@ -113,7 +113,7 @@ KINDS = {
         (cluster(everywhere(pi3=STOPPED)), WARNING, HEALTHY, LOG),
         (cluster(everywhere(STARTING)), WARNING, HEALTHY, LOG),
         (cluster(everywhere(FAILED, address=None)), WARNING, HEALTHY, LOG),
-        (cluster(everywhere(UNWELL)), BAD, DEGRADED, LOG),
+        (cluster(everywhere(UNHEALTHY)), BAD, DEGRADED, LOG),
         (cluster(everywhere(STOPPED)), BAD, DEGRADED, LOG),
     ],
     ConditionKind.SERVICE_WARNING: [

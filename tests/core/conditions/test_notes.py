@@ -47,7 +47,7 @@ def test_both_releases_understand_each_other(note, reasons):
 
 def test_a_check_that_quotes_a_sentence_keeps_its_code():
     failed = make_reason(Code.CHECK_FAILED, "no /dev/null; volume home is full")
-    report = ServiceReport("home", ServiceState.UNWELL, reasons=parse_reasons(encode_reasons(failed)))
+    report = ServiceReport("home", ServiceState.UNHEALTHY, reasons=parse_reasons(encode_reasons(failed)))
     assert (report.reasons, report.find_reason(Code.NO_DEVICE, Code.VOLUME_FULL)) == ((failed,), None)
 
 

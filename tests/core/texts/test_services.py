@@ -40,7 +40,7 @@ def once(*nodes):
         ),
         (once(on("pi1", ServiceState.STARTING), on("pi2", ServiceState.STOPPED)), Severity.WARNING, "starting on pi1"),
         (once(on("pi1", ServiceState.FAILED, "exit 1")), Severity.BAD, "failed on pi1: exit 1"),
-        (once(on("pi1", ServiceState.UNWELL, "no answer")), Severity.BAD, "unhealthy on pi1: no answer"),
+        (once(on("pi1", ServiceState.UNHEALTHY, "no answer")), Severity.BAD, "unhealthy on pi1: no answer"),
         (once(on("pi1", ServiceState.MISSING, "no /dev/x")), Severity.BAD, "runs nowhere: pi1 has no /dev/x"),
         (once(on("pi1", ServiceState.STOPPED)), Severity.BAD, "runs nowhere"),
         (once(), Severity.BAD, "runs nowhere: no node reports it"),

@@ -88,7 +88,7 @@ def test_a_holder_that_is_no_voter_depends_on_the_voters():
     ("state", "expected"),
     [
         (ServiceState.FAILED, "DOWN photos is down."),
-        (ServiceState.UNWELL, "DOWN photos is down."),
+        (ServiceState.UNHEALTHY, "DOWN photos is down."),
         (ServiceState.STOPPED, "DOWN photos is down."),
         (ServiceState.STARTING, "WAIT photos is starting."),
     ],

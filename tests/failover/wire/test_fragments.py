@@ -75,7 +75,7 @@ def test_a_gap_costs_one_report_and_a_late_one_does_not_replace_a_newer():
 
 def test_what_a_program_wrote_cannot_control_a_terminal():
     report = ServiceReport(
-        "home", ServiceState.UNWELL, reasons=(make_reason(Code.CHECK_FAILED, "a\x1b[2J\udc80" + "b" * 999),)
+        "home", ServiceState.UNHEALTHY, reasons=(make_reason(Code.CHECK_FAILED, "a\x1b[2J\udc80" + "b" * 999),)
     )
     [heard] = received(datagrams(Services((report,))))[0].reports
     assert (heard.note[:7], len(heard.note)) == ("a [2J b", 300)

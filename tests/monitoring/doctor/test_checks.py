@@ -97,7 +97,7 @@ ONE_STRIP = replace(INVENTORY, nodes=tuple(replace(node, power_strip="desk") for
 ASKS = "cgroup_enable=memory cgroup_memory=1"
 BLOCKED = ServiceNodeView("pi2", ServiceState.MISSING, reasons=(make_reason(Code.UNREACHABLE, "containers"),))
 WITHOUT_STICK = ServiceNodeView("pi2", ServiceState.MISSING, note="no /dev/ttyUSB0")
-UNWELL = ServiceNodeView("pi3", ServiceState.UNWELL, 5, "no answer")
+UNHEALTHY = ServiceNodeView("pi3", ServiceState.UNHEALTHY, 5, "no answer")
 
 
 def nobody_asks() -> Evidence:
@@ -153,7 +153,10 @@ CASES = [
         command="picluster services logs home -i home.toml",
     ),
     Case(
-        "running", WARNING, "unhealthy on pi3", serving(replace(HOME, run=RunMode.EVERYWHERE, nodes=(HOME.nodes[0], UNWELL)))
+        "running",
+        WARNING,
+        "unhealthy on pi3",
+        serving(replace(HOME, run=RunMode.EVERYWHERE, nodes=(HOME.nodes[0], UNHEALTHY))),
     ),
     Case(
         "second node",
@@ -340,8 +343,8 @@ CASES = [
 def test_a_healthy_cluster_gives_every_check_something_to_look_at_and_nothing_to_say() -> None:
     diagnoses = run_checks(HEALTHY)
     assert [one.check.name for one in diagnoses] == [check.name for check in all_checks()]
-    unwell = [finding for one in diagnoses for finding in one.findings if finding.verdict is not Verdict.GOOD]
-    assert unwell == []
+    unhealthy = [finding for one in diagnoses for finding in one.findings if finding.verdict is not Verdict.GOOD]
+    assert unhealthy == []
 
 
 def test_every_check_has_a_case_in_which_it_fires() -> None:

@@ -93,7 +93,7 @@ def test_nobody_is_named_where_nobody_answers() -> None:
     assert "web down 192.168.1.50" in text
 
 
-def test_a_board_that_is_unwell_says_why() -> None:
+def test_a_board_that_is_unhealthy_says_why() -> None:
     text = Reader(site_of(HOT).page("/now").text).text
     assert "temperature: 81.5 °C" in text
     assert "voltage: too low now" in text

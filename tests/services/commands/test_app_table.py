@@ -37,15 +37,15 @@ def test_ten_apps_fit_24_lines_of_80_columns():
     [
         app("wiki", stopped=True),
         app("wiki", ServiceState.STARTING),
-        app("wiki", ServiceState.UNWELL),
+        app("wiki", ServiceState.UNHEALTHY),
         app("wiki", (RUNNING, Code.ONE_COPY)),
         app("wiki", (RUNNING, make_reason(Code.VOLUME_LOW, "wiki", 91))),
         app("wiki", RUNNING, ServiceState.FAILED),
         app("wiki", RUNNING, (ServiceState.MISSING, Code.NO_IMAGE), (ServiceState.MISSING, Code.NO_IMAGE)),
     ],
 )
-def test_an_app_that_needs_a_word_gets_all_of_its_lines(unwell):
-    assert list(describe_overview(cluster(unwell))) == list(describe_service_states(cluster(unwell)))
+def test_an_app_that_needs_a_word_gets_all_of_its_lines(unhealthy):
+    assert list(describe_overview(cluster(unhealthy))) == list(describe_service_states(cluster(unhealthy)))
 
 
 def test_a_large_layer_comes_with_its_fix():

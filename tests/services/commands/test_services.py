@@ -183,7 +183,7 @@ def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
     assert "no services" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("state", "code"), [(ServiceState.RUNNING, 0), (ServiceState.UNWELL, 1)])
+@pytest.mark.parametrize(("state", "code"), [(ServiceState.RUNNING, 0), (ServiceState.UNHEALTHY, 1)])
 def test_a_restart_has_failed_if_the_service_does_not_come_back_on_one_of_its_nodes(state, code, capsys):
     nodes = (ServiceNodeView("pi1", state, 5, ""), ServiceNodeView("pi2", ServiceState.RUNNING, 90, ""))
     assert (

@@ -281,10 +281,10 @@ def test_rec_node_4_a_lost_node_is_waited_for():
     assert hold.until_ns - bench.clock.ns > KILL_NS
 
 
-def test_in_maintenance_an_unwell_service_does_not_move_its_address():
+def test_in_maintenance_an_unhealthy_service_does_not_move_its_address():
     bench = holding()
     bench.agent.services.orders.set_maintenance(bench.clock.ns, [], on=True)
-    for state in (ServiceState.FAILED, ServiceState.UNWELL, ServiceState.STOPPED):
+    for state in (ServiceState.FAILED, ServiceState.UNHEALTHY, ServiceState.STOPPED):
         report(bench, state)
         bench.run(3_000)
     assert not requests(bench, Leave)

@@ -72,7 +72,7 @@ def test_blanks_and_umlauts_of_a_page_are_percent_encoded():
     assert (said, asked) == ("", ["/b%C3%BCcher?a=b%20c&d=%2F"])
 
 
-def test_who_accepts_and_says_nothing_is_unwell(listener):
+def test_who_accepts_and_says_nothing_is_unhealthy(listener):
     """As a service does whose disk hangs."""
     assert "no response within 1 s" in check(CheckKind.HTTP, f"http://127.0.0.1:{listener.getsockname()[1]}/", timeout_s=1)
 

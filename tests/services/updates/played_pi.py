@@ -37,7 +37,7 @@ from tests.support.virtual_time import VirtualTime
 HOME = '[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n[addresses.web]\naddress = "192.0.2.50"\n'
 PORTS = {"wiki": 8001, "db": 8002, "jobs": 8003}
 WIKI = '[services.wiki]\nunit = "wiki.service"\naddress = "web"\nrun = "once"\ncheck = { tcp = 8001 }\nstart_s = 20\n'
-UNWELL_S = 10
+UNHEALTHY_S = 10
 """The agent gives the address away if a main service is silent for this long, unless a trial holds it."""
 NEXT_CHECK_S = 30
 
@@ -71,7 +71,7 @@ class Unit:
     since_s: float = -100
     invocation: int = 1
     answered_s: float = 0
-    unwell_until_s: float = 0
+    unhealthy_until_s: float = 0
     held_until_s: float = 0
 
 
@@ -288,9 +288,9 @@ class PlayedPi:
         now_s = self.clock.passed_s
         if self._answers(unit) or unit.service.name in self.stopped | self.side_parts:
             unit.answered_s = now_s
-        elif now_s > unit.answered_s + UNWELL_S:
-            unit.unwell_until_s = now_s + NEXT_CHECK_S
-        if unit.service.run is RunMode.ONCE and unit.held_until_s < now_s < unit.unwell_until_s:
+        elif now_s > unit.answered_s + UNHEALTHY_S:
+            unit.unhealthy_until_s = now_s + NEXT_CHECK_S
+        if unit.service.run is RunMode.ONCE and unit.held_until_s < now_s < unit.unhealthy_until_s:
             self.lose_address()
 
     def _start(self, unit):
@@ -318,7 +318,7 @@ class PlayedPi:
             case Updating():
                 unit.held_until_s = self.clock.passed_s + request.seconds
             case CheckResult(problem=""):
-                unit.unwell_until_s = 0
+                unit.unhealthy_until_s = 0
             case UpdateEnded():
                 self.events.append("undone" if request.undone else "updated")
 

@@ -15,7 +15,7 @@ from picluster.failover.wire.fragments import Reassembly, split_into_fragments
 from picluster.inventory import load
 from picluster.services.witness.system.knocks import knock, silence_port
 from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
-from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, UNWELL, cluster, once
+from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, UNHEALTHY, cluster, once
 from tests.services.old_addresses.test_packet_rules import NODES, House
 
 HOME = """[cluster]
@@ -41,7 +41,7 @@ WAY = Way("pi1", "wiki", "192.0.2.50", (80, 443), 7654)
     [
         (PUBLISHED, once(), {}, DECOYS | {("192.0.2.50", 8080)}),
         (PUBLISHED, once(STARTING), {}, DECOYS),
-        (PUBLISHED, once((UNWELL, Code.UNREACHABLE)), {}, DECOYS | {("192.0.2.50", 8080)}),
+        (PUBLISHED, once((UNHEALTHY, Code.UNREACHABLE)), {}, DECOYS | {("192.0.2.50", 8080)}),
         (PUBLISHED, once(STOPPED), {"pi1": SILENT}, {("192.0.2.12", DECOY_PORT)}),
         ('ports = ["53:53/udp"]', once(), {}, DECOYS),
         ('network = "host"\ncheck = { tcp = 8123 }', once(), {}, set()),
@@ -122,7 +122,7 @@ def judge(verdicts, state, after_ns=0):
 def test_a_node_believes_only_what_all_its_witnesses_say():
     both = {"pi2": ("pi1/wiki",), "pi3": ("pi1/wiki", "pi2/")}
     assert judge(both, RUNNING) == (RUNNING, True), "it first gets time to mend its rules"
-    assert judge(both, RUNNING, REPAIR_NS) == (UNWELL, True)
+    assert judge(both, RUNNING, REPAIR_NS) == (UNHEALTHY, True)
     assert judge(both, RUNNING, REPAIR_NS + PEER_KEPT_NS) == (RUNNING, False), "they have fallen silent"
     assert judge(both | {"pi3": ("pi2/wiki",)}, RUNNING, REPAIR_NS) == (RUNNING, False)
     assert judge({"pi2": ("pi1/",)}, STOPPED) == (STOPPED, True)

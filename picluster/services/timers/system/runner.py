@@ -27,7 +27,7 @@ from picluster.services.timers.system.results import forget_result, read_results
 
 AGENT_FOLDER = Path("/run/picluster")
 POLL_S = 2.0
-ANSWERING = (ServiceState.RUNNING, ServiceState.UNWELL)
+ANSWERING = (ServiceState.RUNNING, ServiceState.UNHEALTHY)
 
 
 def find_place(service: str, node: str) -> AppLocation:

@@ -70,8 +70,8 @@ def hold_address(services: Sequence[Service], time_s: float) -> None:
 def release_hold(services: Sequence[Service], *, answer: bool) -> None:
     """Let the agent move the services' address again. With `answer`, first tell it that their checks pass.
 
-    After a start that took longer than `start_s`, the agent finds a service unwell until its next check, and would give its
-    address away.
+    After a start that took longer than `start_s`, the agent finds a service unhealthy until its next check, and would give
+    its address away.
     """
     for service in services:
         if answer and service.check:
