@@ -14,10 +14,10 @@ from dataclasses import field, replace
 from picluster.backup.job import BackupJob
 from picluster.backup.job_dependencies import JobDependencies
 from picluster.backup.versions import Version, VolumeContent
+from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
-from picluster.core.texts.volume_status import advise_on_room
 from picluster.errors import BackupError, DoesNotFitError
 
 BLOCK = 4_096

@@ -11,10 +11,10 @@ from picluster.agent.commands.agent_access import RunDirOption, read_local_statu
 from picluster.cli.command_line import replace_page_paths
 from picluster.cli.help_text import PURPOSE, format_sections
 from picluster.core.conditions.cluster import list_cluster_problems
+from picluster.core.conditions.survival import describe_counts
 from picluster.core.console.parser import parse_options
 from picluster.core.model.snapshot import ClusterSnapshot, Health
 from picluster.core.texts.headlines import list_headlines
-from picluster.core.texts.survival import describe_counts
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, find_inventory, list_inventories
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Protocol
 
+from picluster.core.conditions.workloads import Workload, list_workloads
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_refusal
-from picluster.core.texts.workloads import Workload, list_workloads
 from picluster.dashboard.navigation import row_key
 from picluster.dashboard.panels.footer import Key
 

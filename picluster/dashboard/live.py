@@ -15,12 +15,12 @@ from collections.abc import Callable, Hashable, Mapping
 from dataclasses import replace
 from typing import Protocol, TextIO
 
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.console.canvas import Line
 from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.core.console.glyphs import choose_glyphs
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.portable.terminal import Terminal
-from picluster.core.texts.workloads import list_workloads
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.export import render_plain_text
 from picluster.dashboard.navigation import Navigation

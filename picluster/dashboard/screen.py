@@ -12,12 +12,12 @@ from dataclasses import field, replace
 
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.console.canvas import Frame, Line, Panel, RenderableLines, combine_panels
 from picluster.core.console.glyphs import UNICODE, Glyphs
 from picluster.core.console.recent_history import RecentHistory
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.workloads import list_workloads
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.panels import (
     addresses,

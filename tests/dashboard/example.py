@@ -10,6 +10,7 @@ from typing import Any
 
 from rich.console import Console
 
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES
 from picluster.core.console.canvas import Frame, Panel, RenderableLines
 from picluster.core.console.palette import QUIET
 from picluster.core.console.recent_history import RecentHistory
@@ -32,7 +33,6 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.model.vitals import Vitals
-from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.dashboard.panels.footer import Key
 
 DEMO_KEYS = (

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import BackupState
-from picluster.core.texts.workloads import list_workloads
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.screen import View
 from tests.dashboard.example import HOUSE

@@ -15,11 +15,11 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from picluster.core.conditions.cluster import list_cluster_problems
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.console.canvas import Frame, Line, RenderableLines
 from picluster.core.console.glyphs import ASCII, UNICODE, choose_glyphs
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeState, NodeView, QuorumView
-from picluster.core.texts.survival import judge_survival
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, draw_screen, list_selectable, render

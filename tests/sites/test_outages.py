@@ -7,13 +7,13 @@ import pytest
 from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.sites import EVERY_SITE, make_site_reason
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held, Services
 from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import Health
-from picluster.core.texts.services import is_well
-from picluster.core.texts.survival import judge_survival
 from picluster.inventory import load
 from picluster.notifications.rules.absences import Absences
 from picluster.notifications.rules.alert_timers import AlertTimers

@@ -11,12 +11,12 @@ from pathlib import Path
 from picluster.agent.configuration import compute_files_digest, read_keyring
 from picluster.agent.observation.entry import open_observer
 from picluster.agent.observation.observer import Observer, SnapshotFeed
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES
 from picluster.core.console.options import option, repeated
 from picluster.core.console.time_arguments import parse_duration_s
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
-from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.failover.wire.releases import find_wire_support

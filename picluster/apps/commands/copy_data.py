@@ -13,6 +13,7 @@ from pathlib import Path
 from picluster.apps.compose.draft import normalize_project_name
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.moves.system.old_data import MeasuredPath, OldMachine
+from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.console.command import Command
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import confirm, show_lines, show_message
@@ -21,7 +22,6 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.portable.console import has_keyboard
-from picluster.core.texts.volume_status import advise_on_room
 from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
 from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named, suggest_whole_app
 from picluster.inventory.commands.inventory_option import InventoryOption

@@ -13,12 +13,12 @@ from picluster.agent.commands.agent_access import RUN_DIR
 from picluster.agent.system.control import ask
 from picluster.backup.system.tcp_probes import is_host_answering
 from picluster.backup.worker import build_reports
+from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.model.backup import SHARED_BACKUP_RECORDS_PATH
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import NodeState
-from picluster.core.texts.volume_status import advise_on_room
 from picluster.errors import BackupError, ControlError, VolumeError
 from picluster.volumes.requests import CloseVolume, GetVolumes, OpenVolume, StartEmpty
 from picluster.volumes.system.replicator_socket import ask_replicator, read_note

@@ -13,13 +13,13 @@ from picluster.agent.clients.health import ClusterHealth, build_agent_report, se
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import RestartService
 from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.vitals import CompanionStatus
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.texts.app_rows import merge_app_parts
 from picluster.core.texts.app_table import AppRow, build_app_row
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ControlError

@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.judgements import Effect, judge_condition, make_condition
+from picluster.core.conditions.link_faults import describe_link_faults
 from picluster.core.conditions.reasons import Code, describe_reasons, make_reason
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
 from picluster.core.frozen import replace
@@ -15,7 +16,6 @@ from picluster.core.model.events import Severity
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.core.texts.link_faults import describe_link_faults
 from picluster.core.texts.maintenance import FORGOTTEN_S, describe_maintenance_duration
 from picluster.core.vitals import Verdict, judge, troubles
 

@@ -12,13 +12,16 @@ from picluster.core.conditions.judgements import REASONS, judge_reasons, make_co
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND, find_older_copy
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, judge_takeover_rehearsal
+from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.sites import EVERY_SITE
+from picluster.core.conditions.successor_memory import find_memory_shortages
 from picluster.core.conditions.successors import (
     LAST_MAJORITY,
     Succession,
     predict_address_succession,
     predict_service_succession,
 )
+from picluster.core.conditions.volume_status import advise_on_space
 from picluster.core.frozen import replace
 from picluster.core.model.events import Severity
 from picluster.core.model.services import Rehearsal
@@ -32,9 +35,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.core.texts.services import describe_down_sites, describe_place, describe_takeover, is_well
-from picluster.core.texts.successor_memory import find_memory_shortages
-from picluster.core.texts.volume_status import advise_on_space
+from picluster.core.texts.services import describe_down_sites, describe_place, describe_takeover
 
 INFO, WARNING, BAD = Severity
 RECOVER_COMMAND = "picluster recover"

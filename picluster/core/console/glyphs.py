@@ -9,10 +9,10 @@ from __future__ import annotations
 import unicodedata
 from collections.abc import Mapping
 
+from picluster.core.conditions.link_faults import PathState
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import NodeState
-from picluster.core.texts.link_faults import PathState
 
 
 @frozen_dataclass

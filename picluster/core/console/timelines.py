@@ -5,11 +5,11 @@ A gap can be far shorter than the time between two snapshots, so its ends come f
 
 from __future__ import annotations
 
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.measures import NS_PER_MS, NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeState
 from picluster.core.texts.moves import measure_gap_ms
-from picluster.core.texts.workloads import list_workloads
 
 KEPT_NS = 300 * NS_PER_S
 NOBODY = ""

@@ -1,1 +1,1 @@
-"""The sentences about a cluster that every screen shows: numbers, states, moves, services."""
+"""The sentences and tables that every screen shows. What they report is decided in `picluster.core.conditions`."""

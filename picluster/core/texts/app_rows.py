@@ -3,35 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
+from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.reasons import Code
-from picluster.core.model.snapshot import BackupState, DataView, ServiceView
-from picluster.core.texts.services import describe_place, is_well
+from picluster.core.conditions.service_health import is_well
+from picluster.core.model.snapshot import ServiceView
+from picluster.core.texts.services import describe_place
 
 LAYER_CODES = (Code.FRESH_LAYER, Code.LAYER_NOT_KEPT)
 """These concern one container, and ask for a decision although it runs well."""
-WORST_FIRST = (
-    BackupState.FAILED,
-    BackupState.OLD,
-    BackupState.NEVER,
-    BackupState.UNKNOWN,
-    BackupState.FRESH,
-    BackupState.OFF,
-)
-
-
-def merge_app_parts(decisive: ServiceView, parts: Sequence[ServiceView]) -> ServiceView:
-    """Merge an app's services into one view, with the state of the `decisive` part, the worst state of their data, and the
-    memory and sites of all."""
-    return replace(
-        decisive,
-        data=_merge_data_views([part.data for part in parts if part.data]),
-        memory_mb=sum(part.memory_mb or 0 for part in parts) or None,
-        sites=tuple(site for part in parts for site in part.sites),
-        down_sites=tuple(site for part in parts for site in part.down_sites),
-        link=next((part.link for part in sorted(parts, key=lambda part: not part.sites) if part.link), ""),
-    )
 
 
 def list_app_rows(services: Sequence[ServiceView]) -> Iterator[tuple[str, ServiceView]]:
@@ -57,19 +37,3 @@ def list_app_rows(services: Sequence[ServiceView]) -> Iterator[tuple[str, Servic
 def name_container(app: str, service: str) -> str:
     """Return the name by which the owner means this service in a command, such as `immich/database`."""
     return f"{app}/{service.removeprefix(f'{app}-')}" if app and service != app else service
-
-
-def _merge_data_views(views: Sequence[DataView]) -> DataView | None:
-    """Merge the data states of an app's parts, taking the worst of backup, copy, fill and writes. Return None if there are
-    none."""
-    if not views:
-        return None
-    ages_s = [view.copy_age_s for view in views if view.copy_age_s is not None]
-    return replace(
-        min(views, key=lambda view: (WORST_FIRST.index(view.backup), -(view.backup_age_s or 0))),
-        written_mb_a_day=max(view.written_mb_a_day or 0 for view in views) or None,
-        copied=all(view.copied for view in views),
-        mirrored=all(view.mirrored for view in views),
-        copy_age_s=max(ages_s) if len(ages_s) == len(views) else None,
-        fill_percent=max((view.fill_percent for view in views if view.fill_percent is not None), default=None),
-    )

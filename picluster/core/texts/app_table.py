@@ -10,13 +10,13 @@ from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import judge_reasons
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
+from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.app_rows import list_app_rows
 from picluster.core.texts.layout import format_table
-from picluster.core.texts.services import is_well
 
 NO_SUCCESSOR = "no failover"
 PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}

@@ -9,14 +9,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
+from picluster.core.conditions.survival import Outlook, judge_survival
+from picluster.core.conditions.workloads import STOPPED, Workload, list_workloads
 from picluster.core.model.events import Severity
 from picluster.core.model.messages import Cause
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState, NodeView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.moves import format_gap, measure_gap_ms
-from picluster.core.texts.survival import Outlook, judge_survival
-from picluster.core.texts.workloads import STOPPED, Workload, list_workloads
 
 RECENT_S = 60.0
 """How long a move stays in the headline if its previous holder is there."""

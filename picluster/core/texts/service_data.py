@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from picluster.core.conditions.workloads import Workload
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import BackupState, DataView, ServiceView
 from picluster.core.model.volume_space import WARN_PERCENT
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.workloads import Workload
 
 Cell = tuple[str, Severity]
 EMPTY_CELL: Cell = ("", Severity.INFO)

@@ -6,33 +6,15 @@ from collections.abc import Iterable
 
 from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.fitness import judge_fitness
-from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.reasons import Code, describe_reasons
+from picluster.core.conditions.service_health import STATES_BY_RELEVANCE, list_missing_instances
 from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.messages import Cause
 from picluster.core.model.serialization import Plain
-from picluster.core.model.services import RehearsalOutcome, RunMode, ServiceState
+from picluster.core.model.services import RehearsalOutcome, ServiceState
 from picluster.core.model.snapshot import STATE_PHRASES, ClusterSnapshot, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.texts.moves import describe_cause
-
-STATES_BY_RELEVANCE = (
-    ServiceState.STARTING,
-    ServiceState.UNHEALTHY,
-    ServiceState.STOPPING,
-    ServiceState.FAILED,
-    ServiceState.MISSING,
-    ServiceState.STOPPED,
-)
-"""The states that nodes report for a service that does not run, the most informative first."""
-
-
-def is_well(service: ServiceView) -> bool:
-    """Tell whether the service runs on all nodes on which it should, and has no reason that makes it unhealthy."""
-    needs_care = Effect.UNHEALTHY in judge_reasons(service.running_reasons).effects
-    return bool(service.runs_on) and not (
-        service.stopped or needs_care or service.down_sites or _list_missing_instances(service)
-    )
 
 
 def describe_down_sites(service: ServiceView) -> str:
@@ -61,7 +43,7 @@ def describe_place(service: ServiceView) -> str:
         text = f"runs on {join_with_and(service.runs_on)}, up {shortest_uptime}"
         sites = [describe_down_sites(service)] if service.down_sites else []
         reasons_to_show = (reason for reason in service.running_reasons if reason.code is not Code.SITE_DOWN)
-        return _join_unique((text, *sites, *reasons_to_show, *(_list_missing_instances(service) or troubled_reports)))
+        return _join_unique((text, *sites, *reasons_to_show, *(list_missing_instances(service) or troubled_reports)))
     decisive = min(service.nodes, key=lambda report: STATES_BY_RELEVANCE.index(report.state), default=None)
     if decisive is None:
         return "runs nowhere: no node reports it"
@@ -152,12 +134,6 @@ def describe_refusal(snapshot: ClusterSnapshot, address: str, target: str) -> st
 def describe_state(report: ServiceNodeView) -> str:
     """Describe a service's state on one node, such as `failed on pi1: …`."""
     return str(report)
-
-
-def _list_missing_instances(service: ServiceView) -> list[ServiceNodeView]:
-    """Return the reports of the nodes on which a service that should run everywhere is not running."""
-    everywhere = service.run is RunMode.EVERYWHERE
-    return [node for node in service.nodes if everywhere and node.state is not ServiceState.RUNNING]
 
 
 def _join_unique(parts: Iterable[object]) -> str:

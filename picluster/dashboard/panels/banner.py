@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from picluster.core.conditions.survival import Outlook
 from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import STATES
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.headlines import list_headlines
-from picluster.core.texts.survival import Outlook
 
 ROWS = 5
 LETTERS = "a25755 d65556 e74647 f74644 i72227 k55655 o75557 r65655 s34216 t72222 u55557 v55552"

@@ -9,15 +9,15 @@ from collections.abc import Iterator, Sequence
 
 from rich.style import Style
 
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES
+from picluster.core.conditions.survival import predict_failure_effects
+from picluster.core.conditions.workloads import Workload, list_workloads
 from picluster.core.console.canvas import Frame, Line, Panel, Piece, measure_text_width
 from picluster.core.console.palette import BAD, CHOSEN, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
 from picluster.core.console.recent_history import JOBS, LOAD, MEMORY, TEMPERATURE, TRIP, Measure
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.link_faults import NOT_SENDING_STATES
-from picluster.core.texts.survival import predict_failure_effects
-from picluster.core.texts.workloads import Workload, list_workloads
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.dashboard.panels import nodes
 from picluster.dashboard.panels.columns import VERDICT_STYLES, choose_card_writes_style, describe_role

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 from rich.style import Style
 
+from picluster.core.conditions.link_faults import LOSSY_PERCENT, NOT_SENDING_STATES
 from picluster.core.console.canvas import Align, Frame, Piece, measure_text_width
 from picluster.core.console.palette import BAD, NAME, PLAIN, QUIET, WARNING
 from picluster.core.console.recent_history import JITTER, JOBS, LOAD, MEMORY, TEMPERATURE, TRIP, Measure
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import NodeView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.link_faults import LOSSY_PERCENT, NOT_SENDING_STATES
 from picluster.core.vitals import Verdict
 from picluster.core.vitals.card_wear import describe_writes, is_heavy
 from picluster.dashboard.panels.links import draw_link_symbols

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from rich.cells import cell_len
 
+from picluster.core.conditions.survival import describe_counts
 from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import HEALTH, PLAIN, QUIET, STRONG
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
-from picluster.core.texts.survival import describe_counts
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:

@@ -18,11 +18,11 @@ from itertools import groupby
 from rich.cells import cell_len
 from rich.style import Style
 
+from picluster.core.conditions.link_faults import PathState, describe_link_faults, judge_paths
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import ALARM, BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import spell_count
-from picluster.core.texts.link_faults import PathState, describe_link_faults, judge_paths
 
 STYLES: dict[PathState, Style] = {
     PathState.ITSELF: QUIET,

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES, PathState, judge_paths
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG
 from picluster.core.console.recent_history import MEASURES, SLICE_NS, SLICES_KEPT, Measure
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.link_faults import NOT_SENDING_STATES, PathState, judge_paths
 from picluster.core.vitals import Verdict, judge
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.core.vitals.verdicts import ESSENTIAL

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import lru_cache
 
+from picluster.core.conditions.link_faults import PathState, judge_paths
 from picluster.core.console.canvas import Frame, Piece
 from picluster.core.console.palette import PLAIN
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
-from picluster.core.texts.link_faults import PathState, judge_paths
 from picluster.core.vitals import Reading, Verdict, judge, troubles
 from picluster.lights.lamp_glyphs import draw_state_lamp
 from picluster.lights.state_colours import Light, light_of

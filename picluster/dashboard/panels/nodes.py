@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from rich.cells import cell_len
 from rich.style import Style
 
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, PLAIN, QUIET, WARNING
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.dashboard.panels.columns import COLUMNS, GRAPH_WIDTHS, VERDICT_STYLES, Column, GraphColumn, describe_role
 from picluster.dashboard.panels.compact_nodes import STATE_CELLS, count_compact_rows, draw_compact_nodes
 from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows, measure_leds_width

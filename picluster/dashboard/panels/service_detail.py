@@ -7,13 +7,13 @@ from dataclasses import replace
 
 from rich.style import Style
 
+from picluster.core.conditions.workloads import Workload
 from picluster.core.console.canvas import Frame, Line
 from picluster.core.console.palette import BAD, GOOD, PLAIN, STRONG, WARNING
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.workloads import Workload
 from picluster.dashboard.panels import addresses, events
 from picluster.dashboard.panels.services import COLUMNS
 

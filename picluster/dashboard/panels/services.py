@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from rich.style import Style
 
 from picluster.core.conditions.rehearsals import Proof
+from picluster.core.conditions.workloads import Workload, list_workloads
 from picluster.core.console.canvas import Align, Frame, Line, Panel, Piece, measure_text_width
 from picluster.core.console.palette import CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
 from picluster.core.frozen import frozen_dataclass
@@ -17,7 +18,6 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import Cell, describe_backup, describe_copy, describe_fill
-from picluster.core.texts.workloads import Workload, list_workloads
 from picluster.dashboard.navigation import row_key
 
 LEAST_GAP = 2

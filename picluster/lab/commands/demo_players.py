@@ -8,12 +8,12 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.console.recent_history import RecentHistory
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.core.system.network.http_server import Listener, listen, serve_in_background
-from picluster.core.texts.survival import judge_survival
 from picluster.dashboard.animation import Frame, render_animated_svg
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.export import render_svg

@@ -7,8 +7,8 @@ from contextlib import closing, suppress
 
 from picluster.agent.requests import Move
 from picluster.agent.system.control import ask
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.workloads import list_workloads
 from picluster.errors import ControlError
 from picluster.lab.world import ANSWER_TIMEOUT_S, World
 

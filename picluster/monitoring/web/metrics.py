@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from picluster.core.conditions.cluster import list_conditions
+from picluster.core.conditions.link_faults import PathState, judge_paths
 from picluster.core.conditions.rehearsals import Proof
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, Health, NodeState, NodeView, QuorumView, ServiceView
-from picluster.core.texts.link_faults import PathState, judge_paths
-from picluster.core.texts.workloads import list_workloads
 from picluster.monitoring.web.board_metrics import build_board_metrics
 from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.exposition import Family, Kind, Labels

@@ -14,17 +14,17 @@ from html import escape
 from itertools import accumulate
 
 from picluster.core.conditions.cluster import list_cluster_problems
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES
 from picluster.core.conditions.rehearsals import Proof
+from picluster.core.conditions.survival import describe_counts, judge_survival, predict_failure_effects
+from picluster.core.conditions.workloads import Workload, list_workloads
 from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import format_duration, spell_count
 from picluster.core.texts.headlines import list_headlines
-from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
-from picluster.core.texts.survival import describe_counts, judge_survival, predict_failure_effects
-from picluster.core.texts.workloads import Workload, list_workloads
 from picluster.core.vitals import Reading, Verdict, judge, worst
 from picluster.lights.colour_fallback import assign_panel_lights
 from picluster.lights.state_colours import Light, Pattern

@@ -8,10 +8,12 @@ from collections.abc import Collection, Iterator, Sequence
 
 from picluster.core.app_marks import advise_on_absence
 from picluster.core.balance import describe_balance_hint
+from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.cluster import find_failure_by_name, list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import find_node_rehearsal
+from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.services import choose_fix, judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.console.dialogue import show_lines
@@ -19,7 +21,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.texts.app_rows import LAYER_CODES, list_app_rows, merge_app_parts
+from picluster.core.texts.app_rows import LAYER_CODES, list_app_rows
 from picluster.core.texts.app_table import build_app_row, format_app_table, has_one_copy, list_calm_apps, list_exposed_apps
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.core.texts.service_data import describe_copy_age
@@ -29,7 +31,6 @@ from picluster.core.texts.services import (
     describe_place,
     describe_reason,
     describe_successor,
-    is_well,
 )
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import part_name

@@ -18,13 +18,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from picluster.core.conditions.volume_status import describe_lost, describe_sending
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import show_message
 from picluster.core.console.options import Completion, JsonOption, option, word
 from picluster.core.measures import DAY_S
 from picluster.core.portable.host import LINUX
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.volume_status import describe_lost, describe_sending
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryOption, list_inventories
 from picluster.volumes.requests import CheckVolume, GetVolumes
 

@@ -19,11 +19,11 @@ from typing import Any, Protocol
 
 from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import NEW_VOLUME, Code, Reason, extract_error_reason, make_reason
+from picluster.core.conditions.volume_status import build_copy_reasons, build_space_reason
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume, copies_note_name
 from picluster.core.model.volume_notes import format_opening_note, opening_note_name, size_note_name
 from picluster.core.model.volume_space import Space, SpaceLimit
-from picluster.core.texts.volume_status import build_copy_reasons, build_space_reason
 from picluster.errors import (
     DataElsewhereError,
     DataLostError,

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
+from picluster.core.conditions.volume_status import describe_sending
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import closing_note_name, confirmed_note_name
-from picluster.core.texts.volume_status import describe_sending
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.current_copies import CurrentCopies
 from picluster.volumes.daemon.majority_record import MajorityRecord

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.volume_status import build_damage_reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import fault_note_name, wear_note_name
-from picluster.core.texts.volume_status import build_damage_reason
 from picluster.volumes.daemon.mirror_comparison import Blocks
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.scrub import DamageChecks

@@ -15,13 +15,13 @@ import pytest
 
 from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.observer import Observer, ObserverPorts, SnapshotFeed
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
 from picluster.core.model.snapshot import NodeState
-from picluster.core.texts.survival import judge_survival
 from picluster.dashboard.export import render_for_stdout
 from picluster.dashboard.status_text import render_overview
 from picluster.failover.wire import Keyring

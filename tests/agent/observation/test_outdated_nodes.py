@@ -7,9 +7,9 @@ import pytest
 from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.model.messages import Services
 from picluster.core.model.services import ServiceReport, ServiceState
-from picluster.core.texts.survival import judge_survival
 from picluster.inventory import load
 from tests.agent.observation.test_snapshot_builder import SILENT_NS, hearing, heartbeat, held
 

@@ -17,11 +17,11 @@ from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code, Reason, encode_copy_age, make_reason
 from picluster.core.conditions.services import judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
+from picluster.core.conditions.survival import judge_survival
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.model.events import Severity
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import Health, NodeState, QuorumView, ServiceNodeView
-from picluster.core.texts.survival import judge_survival
-from picluster.core.texts.workloads import list_workloads
 from picluster.inventory import load
 from picluster.inventory.commands.check import describe_inventory
 from picluster.monitoring.web.counters import MoveCounters

@@ -8,11 +8,11 @@ from picluster.core.conditions.cluster import build_status_json, list_conditions
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import KINDS, REASONS, Effect, judge_condition
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import Health
 from picluster.core.texts.app_table import list_calm_apps
 from picluster.core.texts.services import describe_refusal
-from picluster.core.texts.survival import judge_survival
 from picluster.services.commands.service_lines import describe_service_states, service_to_json
 from tests.core.conditions import test_kinds
 from tests.core.conditions.snapshots import RUNNING, STOPPED, cluster, once

@@ -4,12 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.services import judge_service_severity
+from picluster.core.conditions.volume_status import build_damage_reason
 from picluster.core.model.events import Severity
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView, ServiceView
-from picluster.core.texts.services import describe_place, describe_reason, describe_successor, is_well
-from picluster.core.texts.volume_status import build_damage_reason
+from picluster.core.texts.services import describe_place, describe_reason, describe_successor
 from picluster.dashboard.summary import summarize_cluster
 from picluster.dashboard.summary_sentence import describe_cluster_state
 from tests.dashboard.example import SCENES

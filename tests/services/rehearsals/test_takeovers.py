@@ -8,10 +8,10 @@ import pytest
 from picluster.agent.clients.agents import Agents
 from picluster.agent.requests import Rehearsed
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.survival import judge_survival
 from picluster.core.model.events import Severity
 from picluster.core.requests import encode_answer_line
 from picluster.core.system.request_socket import LONGEST_REQUEST
-from picluster.core.texts.survival import judge_survival
 from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.metrics import build_cluster_metrics
 from picluster.notifications.rules.upkeep_alerts import judge_rehearsals

@@ -28,13 +28,13 @@ from picluster.apps.moves.requests import (
 )
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_paths import find_nonempty_paths, list_tree, read_mount_points, resolve_links
+from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.texts.volume_status import advise_on_room
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell

@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.core.conditions import reasons
-from picluster.core.texts.volume_status import build_copy_reasons, describe_sending
+from picluster.core.conditions.volume_status import build_copy_reasons, describe_sending
 from picluster.volumes.rules.progress import STEADY_NS, Progress
 
 BOTH = ("pi1", "pi2")

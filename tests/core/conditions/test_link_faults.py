@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from picluster.core.texts.link_faults import PathState, describe_link_faults, judge_paths
+from picluster.core.conditions.link_faults import PathState, describe_link_faults, judge_paths
 from tests.dashboard.example import HEALTHY, SILENT, hearing
 
 

@@ -7,14 +7,14 @@ from functools import lru_cache
 
 from picluster.core.conditions.cluster import list_conditions_with
 from picluster.core.conditions.judgements import Effect
+from picluster.core.conditions.link_faults import NOT_SENDING_STATES
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import keeps_majority
+from picluster.core.conditions.workloads import STOPPED, Workload, list_workloads
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.texts.link_faults import NOT_SENDING_STATES
-from picluster.core.texts.workloads import STOPPED, Workload, list_workloads
 
 
 @frozen_dataclass

@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import lru_cache
 
+from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.service_health import STATES_BY_RELEVANCE
 from picluster.core.conditions.services import find_service_failure, judge_service_severity
 from picluster.core.conditions.successors import Succession, predict_address_succession, predict_service_succession
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceView
-from picluster.core.texts.app_rows import merge_app_parts
-from picluster.core.texts.services import STATES_BY_RELEVANCE
 
 RUNNING = "running"
 HELD = "held"

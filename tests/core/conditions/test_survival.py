@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.conditions.cluster import list_cluster_problems
+from picluster.core.conditions.survival import describe_counts, judge_survival, predict_failure_effects
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import BackupState, NodeState, QuorumView, ServiceNodeView
-from picluster.core.texts.survival import describe_counts, judge_survival, predict_failure_effects
 from tests.dashboard.example import HOUSE, SCENES, hearing, node
 
 SAFE = SCENES["house"]
