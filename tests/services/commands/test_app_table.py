@@ -33,7 +33,7 @@ def test_ten_apps_fit_24_lines_of_80_columns():
 
 
 @pytest.mark.parametrize(
-    "unwell",
+    "unhealthy",
     [
         app("wiki", stopped=True),
         app("wiki", ServiceState.STARTING),
