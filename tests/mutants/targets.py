@@ -41,7 +41,7 @@ TARGETS = {
     ),
     "agent/hosting": Target(
         "agent/hosting/data_handovers.py agent/hosting/dead_connections.py agent/hosting/readiness.py "
-        "agent/hosting/waiting_clients.py agent/hosting/kept_orders.py",
+        "agent/hosting/waiting_clients.py agent/hosting/kept_orders.py agent/hosting/paused_services.py",
         "agent/hosting",
         "agent/hosting/test_data_handovers.py agent/hosting/test_dead_connections.py agent/hosting/test_readiness.py "
         "agent/hosting/test_services.py agent/hosting/test_waiting_clients.py",
