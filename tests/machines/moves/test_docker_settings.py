@@ -146,7 +146,7 @@ def test_compose_creates_the_same_container_as_docker_run(machine):
         docker.run(f"docker create --name run{number} {options.replace('IMAGE', 'full:1')}")
     before = describe_all(host)
     files = fetch_all(host, docker.home)
-    assert [note for project in files for note in project.notes if "is generated from" not in note] == []
+    assert [project.notes for project in files if project.notes[1:]] == [], "one note says that the file is generated"
     docker.run("docker rm $(docker ps -aq)")
     for project in files:
         docker.compose(project.compose.folder.name, "create")
@@ -196,10 +196,10 @@ def test_a_self_made_image_from_docker_run_is_found_again_and_given_back(machine
     pin_images(path, inventory, app, host, project)
     assert check_settings(path, app, host, project) == []
     assert check_processors(path, inventory, app, host, project, {"pi1": docker.run("dpkg --print-architecture")}) == []
-    with pytest.raises(PiclusterError, match="is not built for armhf"):
+    with pytest.raises(PiclusterError, match="armhf"):
         check_processors(path, inventory, app, host, project, {"pi1": "armhf"})
     docker.run("docker network connect lan My_Sensor; docker stop My_Sensor")
-    with pytest.raises(PiclusterError, match="in networks of My_Sensor"):
+    with pytest.raises(PiclusterError, match=r"networks.*My_Sensor"):
         check_settings(path, app, host, host.read_project(project.name))
     assert (choose_export_folder(host, app, project), app.project) == ("my-sensor", project.name)
     for loss in (":", "docker rm -f $(docker ps -aq); docker rmi -f $(docker images -q | sort -u)"):

@@ -4,7 +4,8 @@ import pytest
 
 from tests.docker_judge import images as probes
 from tests.machines.apps.test_data_of_an_app import begin
-from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.cluster.test_worst_days import LONG_S, logs_after_a_failure
+from tests.machines.moves.reports import list_unproved
 from tests.machines.moves.test_moving_in import old_machine
 from tests.machines.moves.test_proof_of_a_move import _parts  # noqa: F401
 from tests.machines.support.fresh import fresh
@@ -51,16 +52,18 @@ def test_each_file_moves_or_is_named(stage):
         assert docker.run("docker ps --format '{{.Names}}'") == "diary-web-1"
 
         (stage.desk / "diary/site/later").write_text("summer\n")
-        assert "✓ diary migrated" in type_command("up --yes")
+        assert list_unproved(type_command("up --yes"), ["diary"]) == []
         assert "closed spring summer autumn" in type_command(READ_ALL)
 
         variables = (stage.desk / "diary/.env").rename(stage.desk / "elsewhere")
         for line in ("up --yes", "up diary --yes", "upgrade --yes", "key rotate --yes", "recover --yes"):
-            assert "diary/.env, which is missing on this machine" in type_command(line, None), line
+            refusal = stage.picluster(*line.split(), code=None, most_s=LONG_S)
+            assert refusal.code, line
+            assert "diary/.env" in refusal.text, line
         assert "closed spring" in type_command(READ_ALL)
         variables.rename(stage.desk / "diary/.env")
 
-        assert "kept in diary-web-1.before-" in type_command("services export diary --to me@oldpi --yes")
+        assert "diary-web-1.before-" in type_command("services export diary --to me@oldpi --yes")
         kept = docker.run("docker ps --all --quiet --filter name=before")
         assert (
             docker.run(f"docker cp {kept}:/generated - | tar -xO; docker exec diary-web-1 cat /www/diary.db")

@@ -4,13 +4,15 @@ import signal
 
 import pytest
 
+from picluster.core.app_marks import AppPlace
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.docker_judge import images as probes
 from tests.docker_judge.docker import DOCKER
 from tests.machines.apps.test_data_of_an_app import begin
-from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.cluster.test_worst_days import LONG_S, PIS, logs_after_a_failure
+from tests.machines.moves.reports import fetch_json, list_unproved, list_waiting_apps, read_marks
 from tests.machines.moves.test_moving_in import old_machine
-from tests.machines.support.fresh import fresh
+from tests.machines.support.fresh import YES, fresh
 from tests.machines.support.stage import refused
 from tests.own_network import outside
 
@@ -36,30 +38,43 @@ def _parts():
             ensure_root_system(print, DOCKER)
 
 
-def kill_at(stage, command, words):
-    print(f"$ picluster {command}")
+def is_marked(stage, place):
+    mark = read_marks(stage).get("notes")
+    return mark is not None and mark.place is place
+
+
+def kill_when(stage, command, is_due):
     with stage.begun(*command.split()) as process:
-        for line in process.stdout:
-            print(line, end="", flush=True)
-            if words in line:
-                return
-    pytest.fail(f"picluster {command} has ended without saying {words!r}")
+        stage.until(lambda: process.poll() is not None or is_due(), f"the moment to kill {command}", LONG_S)
+        process.kill()
+        print(f"$ picluster {command}", process.stdout.read(), sep="\n", flush=True)
+        assert process.wait() == -signal.SIGKILL, f"picluster {command} has ended by itself"
 
 
 def list_sides(stage, docker):
     on_pis = ["pis" for name in PIS if "notes" in stage.pi(name).run("sh", "-c", "echo /run/picluster-container.*")]
-    return on_pis + ["docker"] * bool(docker.run("docker ps --quiet"))
+    return on_pis + ["docker"] * bool(docker.run("docker ps --quiet --filter name=notes"))
+
+
+def check_has_warning(report):
+    """A move that another run has finished was not compared."""
+    assert "! notes " in report
+    assert list_unproved(report, ["notes"]) == ["notes"]
 
 
 def refuse_a_difference(stage, owner, docker):
+    def press_ctrl_c(_output):
+        stage.until(lambda: is_marked(stage, AppPlace.UNPROVED_HERE), "the Pis start notes", LONG_S)
+        return "\x03"
+
     compose = stage.desk / "notes/compose.yml"
     text = compose.read_text()
     compose.write_text(text.replace("httpd -f", "echo /:me:secret >/login; httpd -c /login -f"))
     said = owner.asks(f"{UP} --yes", 1)
-    assert [words for words in ("notes stays on me@oldpi", "401", "--accept-differences") if words not in said] == []
+    assert [words for words in ("✗ notes", "me@oldpi", "401", "--accept-differences") if words not in said] == []
     assert list_sides(stage, docker) == ["docker"]
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a run in the background would pass on that it is ignored
-    owner.asks(UP, 130, [(r"Migrate notes\? \[y/N\] $", "y"), ("starting notes on the Pis", "\x03")])
+    owner.asks(UP, 130, [(YES, "y"), ("y", press_ctrl_c)])
     assert list_sides(stage, docker) == ["docker"]
     compose.write_text(text)
 
@@ -78,16 +93,20 @@ def test_the_next_run_finishes_or_undoes_a_move(stage):
         owner.asks("services add --from me@oldpi:notes --yes", 0)
         refuse_a_difference(stage, owner, docker)
 
-        kill_at(stage, f"{UP} --yes", "copying the final changes")
+        kill_when(stage, f"{UP} --yes", lambda: not docker.run("docker ps --quiet --filter name=notes"))
+        assert is_marked(stage, AppPlace.AWAITED)
         docker.run("cd /home/me/notes && docker compose up --no-start --force-recreate")
-        kill_at(stage, f"{UP} --yes", "starting notes on the Pis")
-        assert "! notes migrated" in owner.asks(f"{UP} --yes", 0)
+        kill_when(stage, f"{UP} --yes", lambda: is_marked(stage, AppPlace.UNPROVED_HERE))
+        check_has_warning(owner.asks(f"{UP} --yes", 0))
+        assert list_waiting_apps(stage) == []
         assert list_sides(stage, docker) == ["pis"]
         owner.asks("exec notes sh -c 'echo summer >>/pages/index.html'", 0)
 
-        kill_at(stage, EXPORT, "stopping notes on the Pis")
-        assert "is being exported to me@oldpi" in owner.asks("ps")
-        kill_at(stage, EXPORT, "starting notes on me@oldpi")
-        assert "! notes runs on me@oldpi" in owner.asks(EXPORT, 0)
+        kill_when(stage, EXPORT, lambda: is_marked(stage, AppPlace.LEAVING))
+        assert [service["mark"] for service in fetch_json(stage, "ps", "notes")] == ["leaving"]
+        assert "me@oldpi" in owner.asks("ps")
+        kill_when(stage, EXPORT, lambda: is_marked(stage, AppPlace.UNPROVED_THERE))
+        check_has_warning(owner.asks(EXPORT, 0))
+        assert is_marked(stage, AppPlace.GIVEN_AWAY)
         assert list_sides(stage, docker) == ["docker"]
         assert docker.run("docker exec notes-web-1 cat /pages/index.html").split() == ["spring", "summer"]

@@ -6,11 +6,13 @@ import socket
 import subprocess
 import threading
 import time
+import tomllib
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 import pytest
 
+from picluster.core.app_marks import AppPlace
 from picluster.inventory.files import read_inventory
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.docker_judge import images as probes
@@ -18,6 +20,7 @@ from tests.docker_judge.docker import DOCKER, docker_machine
 from tests.household.images import Registry, built
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.moves.reports import fetch_json, list_problems, list_unproved, list_waiting_apps, read_marks
 from tests.machines.support.fresh import WEB, fresh
 from tests.machines.support.image_server import serving
 from tests.machines.support.stage import refused
@@ -174,20 +177,23 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         registry.publish(replace(images.WORDPRESS, settings={"Entrypoint": ["false"]}))  # `latest` moves on
 
         said = " ".join(owner.asks("services add --from me@oldpi --verbose", 0, [(r"\[all\]: $", "")]).split())
-        assert "proxy stays: some routes cannot become sites" in said
-        assert "blog.home becomes a site for wordpress/wordpress" in said
-        assert "git.home cannot become a site because the middleware authelia may require a login" in said
+        assert [words for words in ("· proxy", "blog.home", "! git.home", "authelia") if words not in said] == []
+        assert sorted(list_waiting_apps(stage)) == ["gitea", "notes", "wordpress"]
+        sites = {service.name: service.sites for service in read_inventory(path).services if service.app and service.sites}
+        assert sites == {"wordpress": ("http://blog.home/",)}
+        assert "git.home" not in tomllib.loads(path.read_text())["sites"]
         assert not (stage.desk / "gitea/postgres/base").exists()
-        assert said.count("to reduce SD card wear") == 1
+        assert 'keep = "60 s"' in path.read_text()
         path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))
         with lab.writing() as written:
             said = owner.asks("up --yes --wait 1m", 1, most_s=720.0)
-        assert [name for name in ("gitea", "wordpress") if f"✓ {name} migrated" not in said] == []
-        assert "notes stays on me@oldpi: it did not respond on the Pis" in said
-        assert "migrated 2 of 3 apps" in said
+        assert list_unproved(said, ["gitea", "wordpress", "notes"]) == list_waiting_apps(stage) == ["notes"]
+        assert [words for words in ("✗ notes", "picluster logs notes") if words not in said] == []
+        [waiting] = fetch_json(stage, "ps", "notes")
+        assert (waiting["mark"], waiting["stopped_by_hand"]) == ("awaited", False)
         for line in ("ps", "doctor", "start notes"):
             said = " ".join(owner.asks(line).split())
-            assert ("is waiting for its data from Docker" in said, "stopped by hand" in said) == (True, False)
+            assert ("picluster up" in said, "start notes" in said) == (True, False), line
         states = lab.states()
         assert (states["gitea"], states["wordpress-db-1"], states["notes-web-1"]) == (
             *["false no"] * 2,
@@ -207,12 +213,12 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         gitea.write_text(gitea.read_text().replace("USER_GID=1000", "USER_GID=1000\n      - TZ=UTC"))
         before_the_move = path.read_text()
         said = owner.asks("up notes --yes", 0)
-        assert "✓ notes migrated" in said
-        assert "notes already had data on the Pis" in said
+        assert list_unproved(said, ["notes"]) == list_waiting_apps(stage) == []
+        assert "picluster services kept" in said
         after_the_move = path.read_text()
         path.write_text(before_the_move)
         for line in ("up --yes", "up --yes --wait 1m --json", "upgrade --yes"):
-            assert "notes already runs on the Pis" in owner.asks(line, 2)
+            assert "[apps.notes]" in owner.asks(line, 2)
         path.write_text(after_the_move)
         assert "TZ" not in owner.asks("exec gitea/server env", 0)
         assert "6000000 /note.db" in owner.asks(
@@ -223,15 +229,18 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         assert ("serves everybody" in shown, "systemd[" in shown, " container " in shown) == (True, False, False)
         owner.asks("restart notes", 0)
         assert "gitea" not in owner.asks("ps notes", 0)
-        assert "✓ gitea updated" in owner.asks("up gitea --yes", 0)
+        assert "✓ gitea " in owner.asks("up gitea --yes", 0)
+        assert "TZ=UTC" in owner.asks("exec gitea/server env", 0)
 
         lab.write("summer")
         time.sleep(10)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
-        stage.until(lambda: stage.picluster("ps", code=None).text.count(", tried") == 3, "all are tried", 180.0)
+        stage.until(lambda: list_tried_apps(stage) == set(address), "all are tried", 180.0)
         assert str(address["gitea"]) in owner.asks("ps", 0)
-        diagnosis = owner.asks("doctor")
-        assert [words for words in ("10.88.0.1", "podman0", "but no mDNS") if words in diagnosis] == []
+        diagnosis = fetch_json(stage, "doctor")
+        problems = json.dumps([finding for finding in diagnosis["findings"] if finding["verdict"] != "good"])
+        assert [name for name in ("10.88.0.1", "podman0") if name in problems] == []
+        assert [finding for finding in list_problems(diagnosis, "mDNS") if "10.77.0." in finding["seen"]] == []
         stage.world.cut(dead := owner.holder("wordpress"))
         lab.reads(*written)
         assert dead in owner.asks("events --since 10m")
@@ -244,19 +253,24 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         take_again(owner, lab, path)
 
 
+def list_tried_apps(stage):
+    return {service["app"] for service in fetch_json(stage, "ps") if service["takeover"]["proof"] == "tried"}
+
+
 def move_back(owner, lab, written):
     """The blog has lost its labels for Traefik, so it goes only with the owner's consent."""
     override = lab.stage.desk / "wordpress/compose.override.yml"
     lines = override.read_text().splitlines(keepends=True)
     override.write_text("".join(line for line in lines if "labels:" not in line and "traefik." not in line))
     said = owner.asks("services export gitea notes --to me@oldpi --yes", 0)
-    assert [name for name in ("gitea", "notes") if f"✓ {name} runs on me@oldpi" not in said] == []
+    assert list_unproved(said, ["gitea", "notes"]) == []
     said = owner.asks("services export wordpress --to me@oldpi --yes", 2)
-    assert [words for words in ("wordpress stays on the Pis", "blog.home") if words not in said] == []
+    assert [words for words in ("blog.home", "--accept-differences") if words not in said] == []
+    assert read_marks(lab.stage)["wordpress"].place is AppPlace.HERE
     assert lab.states()["wordpress-db-1"].startswith("false")
     lab.until(lab.blog.records)
     said = owner.asks("services export wordpress --to me@oldpi --yes --accept-differences", 0)
-    assert "! wordpress runs on me@oldpi" in said
+    assert ("! wordpress " in said, "✓ wordpress " in said) == (True, False)
     lab.at_docker()
     lab.reads(*written)
     assert lab.states()["gitea"] == "true always"
@@ -265,11 +279,12 @@ def move_back(owner, lab, written):
 
 def take_again(owner, lab, path):
     """One exported app moves in again. Another one starts on the Pis' copy, as if the old machine had died."""
-    assert "notes was exported to me@oldpi" in owner.asks("start notes", 2)
+    assert 'from = "me@oldpi"' in owner.asks("start notes", 2)
     lab.docker.run("echo winter >/home/me/notes/note.db")
     path.write_text(path.read_text().replace("[apps.notes]\n", '[apps.notes]\nfrom = "me@oldpi"\n'))
-    assert "✓ notes migrated" in owner.asks("up --yes --no-rehearsal", 0)
+    assert list_unproved(owner.asks("up --yes --no-rehearsal", 0), ["notes"]) == []
     assert "winter" in owner.asks("exec notes cat /note.db", 0)
-    assert "was exported to me@oldpi" in owner.asks("ps gitea")
+    assert {service["mark"] for service in fetch_json(lab.stage, "ps", "gitea")} == {"given-away"}
     lab.docker.run("cd /home/me/gitea && docker compose kill")
-    assert "✓ gitea runs on" in owner.asks("services accept gitea --yes", 0)
+    assert "✓ gitea " in owner.asks("services accept gitea --yes", 0)
+    assert all(service["runs"] for service in fetch_json(lab.stage, "ps", "gitea"))

@@ -93,19 +93,19 @@ def test_each_kind_of_volume_arrives_as_its_container_saw_it_or_is_refused(tmp_p
 
         start_app(docker, {"disk": ({"driver_opts": OVERLAY}, "")})
         inventory = start_app(docker, {"news_disk": ({"external": True}, "")})
-        with pytest.raises(PiclusterError, match="Docker mounts /news_disk of news-web-1 from overlay"):
+        with pytest.raises(PiclusterError, match=r"/news_disk .*news-web-1 .*overlay"):
             plan_copies(inventory, [(apps_of(inventory)["news"], host.read_project("news"))], host)
 
         source = "/var/lib/docker/volumes/news_disk/_data"
         transfer = Transfer(host, Node(), Volume("news", str(tmp_path), ()), [FolderPair("disk", source)])
         transfer.stage(is_last=False)
         docker.stop("news")
-        with pytest.raises(PiclusterError, match="was mounted or unmounted"):
+        with pytest.raises(PiclusterError, match=f"^{source} "):
             transfer.stage(is_last=True)
 
         machine = OldMachine("old", docker.login(), "/")
         assert machine.measure_paths(["/var/lib/docker/volumes/news_plain/_data"], ["news"]) != [None]
-        with pytest.raises(PiclusterError, match="holds data only while a container is running"):
+        with pytest.raises(PiclusterError, match=r"^/var/lib/docker/volumes/outer/_data "):
             machine.measure_paths(["/var/lib/docker/volumes/outer/_data"], ["news"])
 
 

@@ -1,6 +1,7 @@
 """With the real Docker: what homes run from cron, at boot and in scripts starts no app that has moved."""
 
 import json
+import re
 
 import pytest
 
@@ -45,17 +46,22 @@ def machine():
         yield docker, host
 
 
+def list_data(line):
+    """Return the sign, the file, the line number and the app that precede the quoted command."""
+    return re.findall(rf"!|/[^\s,]+|\d+|\b(?:{'|'.join(PARTS)})\b", line.partition(":")[0])
+
+
 def test_the_lines_are_commented_out_and_come_back(machine):
     _, host = machine
     for path, text in FILES.items():
         host.run_script('mkdir -p "${1%/*}"; cat >"$1"; chmod 700 "$1"', path, fed=text.encode())
     parts = {name: (name, names) for name, names in PARTS.items()}
-    assert sorted(line.strip().partition(":")[0] for line in offer_to_comment_out(host, parts, yes=True)) == [
-        "! On old, /etc/rc.local, line 2, would start alone under Docker",
-        "! On old, /etc/systemd/system/shop.service, line 3, would start shop under Docker",
-        "! On old, /home/backup, line 3, would replace a dump or other output of home with an empty file",
-        "/etc/cron.d/nightly, line 1, is commented out on old",
-        "/var/spool/cron/crontabs/root, line 2, is commented out on old",
+    assert sorted(map(list_data, offer_to_comment_out(host, parts, yes=True))) == [
+        ["!", "/etc/rc.local", "2", "alone"],
+        ["!", "/etc/systemd/system/shop.service", "3", "shop"],
+        ["!", "/home/backup", "3", "home"],
+        ["/etc/cron.d/nightly", "1"],
+        ["/var/spool/cron/crontabs/root", "2"],
     ]
     assert [path for path in FILES if host.run_script('cat "$1"', path) != FILES[path]] == [
         "/etc/cron.d/nightly",

@@ -18,6 +18,7 @@ from tests.docker_home.files import COMMANDS, FILES, NAS, OLD_ADDRESS
 from tests.docker_home.house import House
 from tests.docker_home.images import build_archive
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.moves.reports import list_unproved, list_waiting_apps
 from tests.machines.support.fresh import WEB, YES, fresh, new
 from tests.machines.support.stage import refused
 from tests.own_network import outside
@@ -26,11 +27,10 @@ pytestmark = [pytest.mark.rare, pytest.mark.needs("mosquitto", "mosquitto_pub", 
 
 APPS = ("notes", "monitoring", "mqtt", "sensor")
 QUESTIONS = {
-    r"without a password from now on\? \[y/N\] $": "n",
+    rf"sudo[^\n]*{YES}": "n",
     r"[Pp]assword[^\n]*: $": PASSWORD,
-    r"test page[^\n]*\[Y/n\] $": "n",
     YES: "y",
-    r"\[Y/n\] $": "y",
+    r"\[Y/n\] $": "n",
     r"\]: $": "",
 }
 KEEP_S = 60
@@ -110,11 +110,11 @@ def live_with_docker(stage, house):
 
 def move_in(stage, house):
     plan = type_command(stage, f"services add --from {OLD_PI} --verbose")
-    fates = ("notes.home", "prom.home", "sensor.home", "nas.home", "MQTT_HOST", f"{OLD_ADDRESS}:1883 becomes")
+    fates = ("notes.home", "prom.home", "sensor.home", "nas.home", "MQTT_HOST", f"{OLD_ADDRESS}:1883")
     assert [words for words in fates if words not in plan] == []
     report = type_command(stage, "up")
-    assert "down for <1 s" not in report, "an answer of the proxy was taken for one of the app"
-    assert [app for app in APPS if f"✓ {app} migrated" not in report] == []
+    assert not re.search(rf"✓ ({'|'.join(APPS)}) \D*<1 s", report), "an answer of the proxy was taken for one of the app"
+    assert list_unproved(report, APPS) == list_waiting_apps(stage) == []
     assert list_running(stage) == []
     house.notices_nothing(OLD_ADDRESS)
     house.write(WEB, "summer")
@@ -141,10 +141,11 @@ def lose_the_old_pi(stage, house):
 
 def move_back(stage, house, containers):
     report = type_command(stage, f"services export {' '.join(APPS)} --to {OLD_PI}")
-    assert [app for app in APPS if f"✓ {app} runs on {OLD_PI}" not in report] == []
+    assert list_unproved(report, APPS) == []
     house.notices_nothing(OLD_ADDRESS)
     assert list_running(stage) == containers
-    assert "/home/pi/notes/www is mounted read-only, so it is not replaced" in report
+    assert "/home/pi/notes/www" in report
+    assert run_on_old_pi(stage, "ls -d notes/www*") == "notes/www", "a read-only mount was replaced"
     assert run_on_old_pi(stage, "stat --format=%U notes/www notes/www/index.html").split() == ["pi", "pi"]
 
 

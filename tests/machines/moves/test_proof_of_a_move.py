@@ -36,7 +36,7 @@ services:
 volumes: {data: }
 """
 """10.77.0.4 is the old machine. Only its open connections show that `caller` has a link."""
-EVIDENCE = r"down for \d+ (s|min); 2 mounts, 2 ports, 2 names and 3 links are unchanged"
+EVIDENCE = r"✓ notes \D+\d+ (s|min)\D+2 mounts\D+2 ports\D+2 names\D+3 links"
 
 
 @pytest.fixture(autouse=True)
@@ -68,6 +68,6 @@ def test_only_equal_answers_get_a_tick(stage):
         arrival = type_command("up", 0)
         departure = type_command("services export notes --to me@oldpi", 0)
 
-        assert "port 80 of notes/web returned 401 before, but returns 200 at" in refusal
-        assert re.search(f"✓ notes migrated, {EVIDENCE}", arrival)
-        assert re.search(f"✓ notes runs on me@oldpi[^✓]*{EVIDENCE}", departure)
+        assert re.search(r"\b80 \D*notes/web\D+401\D+200\b", refusal)
+        assert re.search(EVIDENCE, arrival)
+        assert re.search(EVIDENCE, departure)

@@ -2,7 +2,9 @@
 
 import itertools
 import json
+import re
 import time
+from collections import Counter
 from contextlib import contextmanager, suppress
 from functools import partial
 
@@ -94,9 +96,13 @@ def docker_home():
 
 
 def list_differences(proof):
-    """Leave out the wait for an app that has started already."""
-    verdict = proof.observe_after(partial(next, itertools.count(step=1_000)))
-    return {difference for difference in verdict.differences if "without a restart" not in difference}
+    """Return the kind of each, and the names, paths and numbers in it. The wait for a steady run is left out."""
+    findings = proof.observe_after(partial(next, itertools.count(step=1_000))).findings
+    return {
+        (finding.kind, *re.findall(r"[\w.:/]*[/\d][\w.:/]*|letter|worker", finding.difference))
+        for finding in findings
+        if finding.difference and not (finding.kind == "container" and finding.awaited)
+    }
 
 
 def test_a_container_is_seen_from_within_although_it_has_no_shell():
@@ -133,7 +139,9 @@ def test_a_container_is_seen_from_within_although_it_has_no_shell():
 
         login = home.docker.login()
         home.host = DockerHost("old", [*login[:-2], "setpriv", "--reuid=7", "--regid=docker", "--clear-groups", *login[-2:]])
-        assert observe_docker(home.list_members(), {web: search})[web].inside == Unknown("only root may look into it")
+        inside = observe_docker(home.list_members(), {web: search})[web].inside
+        assert isinstance(inside, Unknown)
+        assert "root" in inside.reason
 
 
 def test_each_kind_of_difference_is_named():
@@ -150,15 +158,15 @@ def test_each_kind_of_difference_is_named():
             web |= {"command": "httpd -f -h /www", "volumes": ["./www:/www", "./other:/data"]}
             home.start(web=web, dns=dns, db={"command": "idle", "ports": ["5432:5432"]}, worker={"command": "ls /absent"})
             assert list_differences(proof) == {
-                "news/web sees no files in /data, which used to contain letter",
-                "port 80 of news/web returned 401 before, but returns 200 at 192.168.1.60:80",
-                "news/db no longer listens on its port 5432",
-                "port 5432 of news/db responded before, but does not respond at 192.168.1.60:5432",
-                "news/web no longer reaches db:5432",
-                "port 53/udp of news/dns responded before, but does not respond at 192.168.1.60:53",
-                "news/worker is not working",
-                "news/web can no longer resolve worker",
-                "news/db can no longer resolve worker",
+                ("mount", "news/web", "/data", "letter"),
+                ("port", "80", "news/web", "401", "200", "192.168.1.60:80"),
+                ("port", "news/db", "5432"),
+                ("port", "5432", "news/db", "192.168.1.60:5432"),
+                ("link", "news/web", "db:5432"),
+                ("port", "53/udp", "news/dns", "192.168.1.60:53"),
+                ("container", "news/worker"),
+                ("name", "news/web", "worker"),
+                ("name", "news/db", "worker"),
             }
 
 
@@ -198,7 +206,8 @@ def test_real_programs_are_the_same_on_a_copy_of_their_data_and_differ_without_i
             print(*map(verdict.describe, ADDRESSES), sep="\n")
             assert verdict.differences == ()
             assert [app for app in ADDRESSES if verdict.outages_s[app] < away_s] == []
-            assert verdict.describe("gitea").endswith("; 2 mounts, 2 ports, 2 names and 2 links are unchanged")
+            kinds = Counter({one.subject: one.kind for one in verdict.findings if one.app == "gitea"}.values())
+            assert [kinds[kind] for kind in ("mount", "port", "name", "link")] == [2, 2, 2, 2]
 
             home.docker.run(f"docker kill $(docker ps --quiet); find {folders} -mindepth 1 -delete")
             home.docker.up(*ADDRESSES)
@@ -207,4 +216,4 @@ def test_real_programs_are_the_same_on_a_copy_of_their_data_and_differ_without_i
             differences = [finding.difference for finding in findings if finding.difference]
             print(*differences, sep="\n")
             assert [finding.subject for finding in findings if finding.kind == "mount" and not finding.difference] == []
-            assert any("returns 200 for /wp-admin/install.php" in difference for difference in differences)
+            assert any(re.search(r"200 \D*/wp-admin/install.php", difference) for difference in differences)

@@ -128,7 +128,7 @@ class Judge:
         code, said = self.type_command(f"{line} --yes")
         has_agreed = bool(code)
         if has_agreed:
-            self.endings.append("undone" if "did not respond as before" in said else "refused")
+            self.endings.append("refused")
             self.compare(app, f"{line}, refused", before, said * (not to_pis), is_on_pis=not to_pis)
             if "--accept-differences" not in said:
                 self.findings.append(f"{app.name}: {line} fails: {said[-400:]}")
@@ -154,7 +154,7 @@ class Judge:
         assert code == 0, said
         for source, is_read_only in (mount for mounts in app.mounts.values() for mount in mounts.values()):
             is_written = any(other == (source, False) for mounts in app.mounts.values() for other in mounts.values())
-            if source.endswith("-far") and is_read_only and not is_written and "no longer reach the app" not in said:
+            if source.endswith("-far") and is_read_only and not is_written and f"shares={source}" not in said:
                 self.findings.append(f"{app.name}: {source} becomes a private copy without a word")
         time.sleep(3)  # the times of files on two machines are compared
         self.write(app, is_on_pis=False)

@@ -14,6 +14,7 @@ from picluster.lab.booted.stock_system import PASSWORD
 from tests.docker_home.docker_pi import OLD_PI, WITH_DOCKER, WorldWithDocker
 from tests.docker_judge import images
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.moves.reports import list_problems, list_unproved, parse_json
 from tests.machines.moves.test_one_pi_becomes_three import boot, list_running, run_on_old_pi, type_command
 from tests.machines.support.fresh import fresh
 from tests.machines.support.stage import refused
@@ -69,6 +70,10 @@ def run_in_app(stage, app, line):
     return "", []
 
 
+def list_docker_problems(stage):
+    return list_problems(parse_json(type_command(stage, "doctor --json", code=None)), "old Docker")
+
+
 @fresh(3, powered=False, world_type=WorldWithDocker, most_s=1_800.0)
 def test_each_folder_stays_one(stage):
     boot(stage)
@@ -84,13 +89,14 @@ def test_each_folder_stays_one(stage):
         plan = stage.picluster("services", "add", "--from", OLD_PI, answers=questions).screen
         print(plan)
         report = type_command(stage, "up --no-rehearsal")
-        assert [app for app in ("fetcher", "player", "viewer") if f"✓ {app} migrated" not in report] == []
-        assert "line 2, is commented out" in report
+        assert list_unproved(report, ["fetcher", "player", "viewer"]) == []
+        assert re.search(r"^#.*@reboot", run_on_old_pi(stage, "cat /var/spool/cron/crontabs/pi"), re.MULTILINE)
         run_on_old_pi(stage, "cd player && ! docker compose up -d")
         assert list_running(stage) == ["scanner-web-1"]
-        assert "old Docker" not in type_command(stage, "doctor", code=None)
+        assert list_docker_problems(stage) == []
         run_on_old_pi(stage, "docker network disconnect --force moved-to-picluster viewer-web-1")
-        assert "Docker can still start viewer-web-1" in type_command(stage, "doctor", code=None)
+        [problem] = list_docker_problems(stage)
+        assert "docker network connect moved-to-picluster viewer-web-1" in problem["command"]
 
         run_on_old_pi(stage, "docker exec scanner-web-1 sh -c 'echo letter >/www/inbox/scan'")
         assert run_in_app(stage, "viewer", "cat /www/inbox/scan /www/films/title") == (OLD_PI, ["letter", "old"])
@@ -109,9 +115,8 @@ def test_each_folder_stays_one(stage):
         )
 
         run_on_old_pi(stage, "echo mine >music/song")
-        assert "The timers of viewer are not exported: touch" in type_command(
-            stage, f"services export fetcher player viewer --to {OLD_PI}"
-        )
+        report = type_command(stage, f"services export fetcher player viewer --to {OLD_PI}")
+        assert re.search(r"! [^!✓]*\bviewer\b[^!✓]*\btouch\b", report), "the timer that stays behind is not named"
         assert "#" not in run_on_old_pi(stage, "cat /var/spool/cron/crontabs/pi")
         assert run_on_old_pi(stage, f"docker exec player-web-1 {read_all}").split() == ["mine", "new", "new"]
         assert run_on_old_pi(stage, "cat /var/ssd/best inbox/scan").split() == ["new", "letter"]

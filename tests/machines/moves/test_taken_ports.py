@@ -1,10 +1,12 @@
 """The reverse proxy beside a container of Docker that has its ports on one Pi, and after that has gone."""
 
+import json
 import re
 from contextlib import suppress
 
 import pytest
 
+from picluster.core.conditions.reasons import Code
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.docker_home.docker_pi import OLD_PI, WITH_DOCKER, WorldWithDocker
 from tests.docker_home.files import OLD_ADDRESS
@@ -12,6 +14,7 @@ from tests.docker_judge import images
 from tests.machines.apps.test_rehearsed_takeovers import add
 from tests.machines.cluster.test_drill import finished
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.moves.reports import fetch_json, list_problems
 from tests.machines.support.fresh import WEB, fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.stage import refused
@@ -28,7 +31,7 @@ COMPOSE = f"""services:
     volumes: ["./data:/data"]
     command: [sh, -c, '{SERVE.format("wiki")}']
 """
-CONFLICT = "Docker's container proxy has ports 80 and 443"
+CONFLICT = r"old-proxy\D+80\D+443"
 
 
 @pytest.fixture(autouse=True)
@@ -57,23 +60,25 @@ def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
 
     owner, registry = add(stage, wiki=COMPOSE)
     stage.pi(OLD_PI).host_path_of("/root/plain.tar").write_bytes(images.layer())
-    start = f"docker run -d --name=proxy --restart=always -p 80:8080 -p 443:8080 plain sh -c '{SERVE.format('proxy')}'"
+    start = f"docker run -d --name=old-proxy --restart=always -p 80:8080 -p 443:8080 plain sh -c '{SERVE.format('proxy')}'"
     stage.pi(OLD_PI).run("sh", "-c", f"docker import /root/plain.tar plain && {start}")
     add_site("wiki.home")
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        assert CONFLICT in type_command("up --yes --no-rehearsal")
+        assert re.search(CONFLICT, type_command("up --yes --no-rehearsal"))
         await_page(WEB, "wiki.home", "wiki")
         code, said = finished(stage, "reboot", OLD_PI, "--yes")
         assert code == 0, said
         await_page(OLD_ADDRESS, "wiki.home", "proxy")
-        stage.settled(most_s=120.0)
-        refusal = type_command(f"move web --to {OLD_PI}", None)
+        [door] = (view for view in stage.settled(most_s=120.0).services if view.address == "web" and not view.app)
+        assert door.report_of(OLD_PI).find_reason(Code.PORTS_LEFT)
+        type_command(f"move web --to {OLD_PI}", 2)
         add_site("second.home")
-        assert CONFLICT in type_command("up --yes")
+        assert re.search(CONFLICT, type_command("up --yes"))
         await_page(WEB, "second.home", "wiki")
-        listing = type_command("ps", None)
-        advice = re.search(rf"{CONFLICT}.*? run (docker .*?) there", type_command("doctor", None))
-        stage.pi(OLD_PI).run("sh", "-c", advice[1])
+        assert "✗" not in type_command("ps", None)
+        [problem] = list_problems(fetch_json(stage, "doctor"), "site ports")
+        assert re.search(CONFLICT, problem["seen"])
+        stage.pi(OLD_PI).run("sh", "-c", re.search(r"docker .* old-proxy", problem["mend"])[0])
         add_site("third.home")
         type_command("up --yes")
         for name in stage.names:
@@ -82,6 +87,5 @@ def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
         stage.settled("wiki-web", most_s=120.0)
         _, said = finished(stage, "drill", "wiki", "--yes", "--force")
         print(said)
-        assert re.search(r"wiki\S* was down for", said), said
-        assert "its ports are used by another program" in refusal
-        assert "✗" not in listing
+        drill = json.loads((stage.desk / "home.secrets/history.jsonl").read_text().splitlines()[-1])
+        assert drill["service"]["away_ms"] is not None, said
