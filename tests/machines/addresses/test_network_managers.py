@@ -10,6 +10,7 @@ from picluster.lab.booted.fresh_pis import FreshWorld
 from picluster.lab.booted.root_system import PACKAGES, System, cache_directory_of, ensure_root_system
 from picluster.services.old_addresses.record import PROGRAM, TRIAL_S
 from tests.machines.addresses.router import ADDRESS, DHCP_PROFILE, PROFILE, serving_dhcp
+from tests.machines.moves.reports import fetch_json, list_problems
 from tests.machines.support.fresh import card_of, fresh, new
 from tests.machines.support.stage import refused
 from tests.own_network import outside
@@ -136,7 +137,7 @@ def play(stage):
     )
     for name in ("pi2", "pi3"):
         stage.pi(name).run(*PROGRAM, "try", OLD[name], NEW[name])
-    assert "reverts the change" in " ".join(stage.picluster("up", "--yes", code=1, most_s=200.0).text.split())
+    assert "sshd_config" in stage.picluster("up", "--yes", code=1, most_s=200.0).text
     await_addresses(stage, OLD, TRIAL_S)
     filter_controller(stage, "delete table ip test")
 
@@ -146,12 +147,12 @@ def play(stage):
     await_addresses(stage, NEW)
     black_out(stage)
     await_addresses(stage, NEW)
-    assert "fixed by hand" not in stage.picluster("doctor", code=None, most_s=200.0).text
+    assert list_problems(fetch_json(stage, "doctor"), "fixed by hand") == []
     assert len({stage.host_key_at(address) for address in OLD.values()}) == len(OLD)
 
     print(stage.picluster("float", OLD["pi1"], "--undo", "--yes", most_s=200.0).screen)
     for name in ("pi2", "pi3"):
-        assert "is back to its original state (" in stage.picluster("reset", name, "--force", "--yes", most_s=200.0).text
+        stage.picluster("reset", name, "--force", "--yes", most_s=200.0)
     assert not stage.pi("pi2").host_path_of("/opt/picluster/bin").exists()
     await_addresses(stage, OLD)
     assert list(tomllib.loads(inventory.read_text())["addresses"]) == ["web"]
@@ -192,12 +193,13 @@ def test_the_way_back_keeps_later_edits_and_is_on_trial(stage):
         drop = f"ip daddr {OLD['pi1']} tcp dport 22 drop"
         filter_controller(stage, f"table ip test {{ chain out {{ type filter hook output priority 0; {drop}; }}; }}")
         said = stage.picluster("float", OLD["pi1"], "--undo", "--yes", code=2, most_s=300.0).text
-        assert "reverts the change" in " ".join(said.split())
+        assert "sshd_config" in said
         await_addresses(stage, NEW, TRIAL_S)
         filter_controller(stage, "delete table ip test")
-        assert f"pi1 has {OLD['pi1']} again" in stage.picluster("up", "--yes", most_s=300.0).text
+        stage.picluster("up", "--yes", most_s=300.0)
+        await_addresses(stage, {"pi1": OLD["pi1"]})
         said = stage.picluster("float", OLD["pi2"], "--undo", "--yes", most_s=300.0).text
-        assert "is a fixed address in /etc/systemd/network/00-picluster.network" in " ".join(said.split())
+        assert "/etc/systemd/network/00-picluster.network" in said
         stage.pi("pi1").run(*PROGRAM, "try", OLD["pi1"], NEW["pi1"])
         stage.pi("pi1").run(*PROGRAM, "undo")
         black_out(stage)
@@ -209,7 +211,7 @@ def test_the_way_back_keeps_later_edits_and_is_on_trial(stage):
             stage.pi("pi1").run(*PROGRAM, *action)
         edit_network(stage, "pi1", "ipv4.addresses 10.88.0.21/24 ipv4.gateway 10.88.0.1", "")
         said = stage.pi("pi1").run("sh", "-c", f"sleep 2; ! {' '.join(PROGRAM)} share 2>&1")
-        assert "is outside its current network, where it has 10.88.0.21/24" in said
+        assert [words for words in ("10.88.0.21/24", "[addresses]") if words not in said] == []
 
 
 UUID = "75a1216a-9d1a-30cd-8aca-ace5526ec021"

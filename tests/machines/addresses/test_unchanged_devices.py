@@ -1,5 +1,6 @@
 """A device keeps all its settings while an old Pi's apps move, that Pi dies, the router renumbers, and all goes back."""
 
+import re
 import tomllib
 
 import pytest
@@ -12,6 +13,7 @@ from tests.machines.addresses.device import Device
 from tests.machines.addresses.router import DHCP_PROFILE, PROFILE, serving_dhcp
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.moves import test_one_pi_becomes_three as home
+from tests.machines.moves.reports import count_changes, list_problems, list_unproved, parse_json
 from tests.machines.moves.test_one_pi_becomes_three import _parts, run_on_old_pi, type_command  # noqa: F401  a fixture
 from tests.machines.support.fresh import fresh, new
 
@@ -115,26 +117,33 @@ def list_own_addresses(stage):
     return stage.pi(OLD_PI).run("ip", "-4", "-brief", "address", "show", "dev", "eth0").split()[2:]
 
 
+def diagnose(stage):
+    return parse_json(type_command(stage, "doctor --json", code=None))
+
+
+def check_up_changes_nothing(stage):
+    assert count_changes(parse_json(type_command(stage, "up --yes --json"))) == 0
+
+
 def move_in(stage, device, edit=None):
     host_key = stage.host_key_at(OLD_ADDRESS)
-    assert f"Let {OLD_ADDRESS} float" in type_command(stage, f"services add --from {OLD_PI}")
+    type_command(stage, f"services add --from {OLD_PI}")
+    assert "new_address" in read_keys(stage)["nodes"][OLD_PI]
     if edit:
         inventory = stage.desk / "home.toml"
         inventory.write_text(edit(inventory.read_text()))
     device.watch_dns_server(read_keys(stage)["apps"]["dns"]["address"])
     with device.living_through("the move", added_s=HANDOVER_S):
         report = type_command(stage, "up")
-    assert f"✓ {OLD_ADDRESS} now floats" in report
-    assert "Or replace it" not in report
-    assert [
-        text
-        for text in ("pi1: password login stops working", "raspberrypi.local stops resolving")
-        if text not in report.rpartition("now floats")[2]
-    ] == []
+    _, tick, ending = report.rpartition(f"✓ {OLD_ADDRESS} ")
+    assert tick
+    assert f"picluster float {OLD_ADDRESS}" not in ending
+    assert [words for words in (f"picluster ssh {OLD_PI}", "raspberrypi.local") if words not in ending] == []
     assert f"{OLD_ADDRESS}/24" not in list_own_addresses(stage)
     type_command(stage, "move house --to pi2")
     assert stage.host_key_at(OLD_ADDRESS) == host_key, "SSH at the old address does not lead to the old Pi"
-    assert "nothing to do" in type_command(stage, "up --dry-run")
+    plan = parse_json(type_command(stage, "up --dry-run --json"))["plan"]
+    assert [change for node in plan["nodes"] for change in node["changes"] if change["steps"]] == []
     return report
 
 
@@ -152,8 +161,9 @@ def lose_the_old_pi(stage, device):
 def do_without_floating(stage, device):
     with device.living_through("the address goes back", added_s=HANDOVER_S):
         type_command(stage, f"float {OLD_ADDRESS} --undo")
-    doctor = type_command(stage, "doctor", code=None)
-    assert [text for text in ("does not fail over", "dns/dnsmasq.conf", "10.77.0.50 at port") if text not in doctor] == []
+    [problem] = list_problems(diagnose(stage), "old address")
+    assert [words for words in ("dns/dnsmasq.conf", "10.77.0.50") if words not in problem["seen"]] == []
+    assert problem["command"].startswith(f"picluster float {OLD_ADDRESS}")
     with device.living_through("it floats again", added_s=HANDOVER_S):
         type_command(stage, f"float {OLD_ADDRESS}")
 
@@ -164,26 +174,30 @@ def renumber(stage, device):
             stage.world.cut(name)
         stage.world.plug_all()
         stage.settled("mqtt-mosquitto", most_s=240.0)
-    doctor = type_command(stage, "doctor", code=None)
-    assert [name for name in ("pi2", "pi3") if f"it now has {RENUMBERED[name]}" not in doctor] == []
-    assert [text for text in ("does not fail over", "✗") if text in doctor] == []
-    assert "nothing to do" in type_command(stage, "up")
+    diagnosis = diagnose(stage)
+    seen = {problem["node"]: problem["seen"] for problem in list_problems(diagnosis, "own address")}
+    assert [name for name in ("pi2", "pi3") if RENUMBERED[name] not in seen.get(name, "")] == []
+    assert list_problems(diagnosis, "old address") == []
+    assert [finding for finding in diagnosis["findings"] if finding["verdict"] == "bad"] == []
+    check_up_changes_nothing(stage)
     assert stage.picluster("ssh", "pi3", "hostname").text.split()[-1] == "pi3"
 
 
 def move_back(stage, device):
     apps = [app for app in read_keys(stage)["apps"] if app != "dns"]
-    assert "export dns alone" in type_command(stage, f"services export dns {apps[0]} --to {OLD_PI} --dry-run")
+    broker_address = read_keys(stage)["apps"]["mqtt"]["address"]
+    plan = type_command(stage, f"services export dns {apps[0]} --to {OLD_PI} --dry-run")
+    assert re.search(r"! dns [^!]*DNS", plan)
     with device.living_through("the export of the DNS server", added_s=HANDOVER_S):
-        assert f"✓ dns runs on {OLD_PI}" in type_command(stage, f"services export dns --to {OLD_PI}")
+        assert list_unproved(type_command(stage, f"services export dns --to {OLD_PI}"), ["dns"]) == []
     assert "old_address" not in read_keys(stage)["apps"]["dns"]
-    assert "nothing to do in" in type_command(stage, "up")
+    check_up_changes_nothing(stage)
     with device.living_through("the export of the rest", added_s=HANDOVER_S):
         report = type_command(stage, f"services export {' '.join(apps)} --to {OLD_PI}")
-    assert [app for app in apps if f"✓ {app} runs on {OLD_PI}" not in report] == []
-    assert f"replace them with {OLD_ADDRESS}" in report
+    assert list_unproved(report, apps) == []
+    assert re.search(rf"! [^!]*{OLD_ADDRESS}\b[^!]* {broker_address}\b", report), "the address to replace is not named"
     assert f"picluster reset {OLD_PI}" in report
-    assert "Add these names" not in report
+    assert "picluster services add dns" not in report
     with device.living_through("only the old Pi boots again", added_s=HANDOVER_S):
         for name in stage.names:
             stage.world.cut(name)

@@ -1,6 +1,7 @@
 """A move, a float and later edits stop only the apps that their plans name."""
 
 import re
+from datetime import datetime
 
 from picluster.agent.clients.agents import holder_of
 from tests.docker_home.docker_pi import OLD_PI
@@ -9,7 +10,8 @@ from tests.machines.addresses import test_unchanged_devices as home
 from tests.machines.addresses.device import Device
 from tests.machines.addresses.router import serving_dhcp
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
-from tests.machines.moves.test_one_pi_becomes_three import _parts, type_command  # noqa: F401  a fixture
+from tests.machines.moves.reports import list_unproved, read_marks
+from tests.machines.moves.test_one_pi_becomes_three import _parts, run_on_old_pi, type_command  # noqa: F401  a fixture
 from tests.machines.support.fresh import fresh
 
 pytestmark = home.pytestmark
@@ -112,6 +114,16 @@ def edit_beside_the_proxy(stage):
     apply()
 
 
+def list_group(stage, app):
+    """Return the apps that have moved together with this one."""
+    marks = read_marks(stage)
+    return {name for name, mark in marks.items() if mark.number == marks[app].number}
+
+
+def read_stop_time(stage, container):
+    return datetime.fromisoformat(run_on_old_pi(stage, f"docker inspect --format '{{{{.State.FinishedAt}}}}' {container}"))
+
+
 def put_listener_on_old_pi(text):
     return re.sub(r"(?s)(\[apps\.listener\].*?nodes = )\[.*?\]", rf'\1["{OLD_PI}", "pi2"]', text, count=1)
 
@@ -126,8 +138,8 @@ def move_in(stage, device, dns_page):
 def test_a_dns_server_moves_alone_and_later_changes_leave_other_apps_running(stage):
     with logs_after_a_failure(stage), Device(stage) as device, serving_dhcp(stage.world, home.RESERVED, OLD_ADDRESS):
         report = move_in(stage, device, f"{OLD_ADDRESS}:8081")
-        assert "No other app is stopped" in report.partition("Migrate dns?")[0]
-        assert [app for app in ("dns", "caddy", "notes") if f"✓ {app} migrated" not in report] == []
+        assert list_group(stage, "dns") == {"dns"}
+        assert list_unproved(report, ["dns", "caddy", "notes"]) == []
         assert "! listener: " in report, "it exits without a network, so it cannot be rehearsed"
         change_the_address_under_a_listener(stage)
         edit_beside_the_proxy(stage)
@@ -137,4 +149,6 @@ def test_a_dns_server_moves_alone_and_later_changes_leave_other_apps_running(sta
 def test_a_dns_server_that_is_called_by_name_stops_last(stage):
     with logs_after_a_failure(stage), Device(stage) as device, serving_dhcp(stage.world, home.RESERVED, OLD_ADDRESS):
         report = move_in(stage, device, "page:80")
-        assert report.index("It stops last") < report.index("✓ dns migrated")
+        assert list_unproved(report, ["dns"]) == []
+        assert "caddy" in list_group(stage, "dns")
+        assert read_stop_time(stage, "caddy-caddy-1") < read_stop_time(stage, "dns-dnsmasq-1")

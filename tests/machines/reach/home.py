@@ -91,8 +91,7 @@ class Home:
         return next((name for name in self.stage.world.powered if self.run(name, listing, check=False)), None)
 
     def move(self, name, node):
-        said = self.stage.picluster("move", name, "--to", node, code=None)
-        assert said.code == 0 or "already" in said.text, said.screen
+        self.stage.picluster("move", name, "--to", node)
 
     def turn_ufw_on(self, name):
         for package in repository_directory_of(WITH_UFW).glob("*.deb"):

@@ -1,7 +1,9 @@
 """A ✓ means that a client gets through, and a Pi that was off serves no site with an outdated guard."""
 
+import json
 import time
 
+from tests.machines.moves.reports import fetch_json, list_problems
 from tests.machines.reach.clients import fetch_status, gets_page
 from tests.machines.reach.home import HOME_NETWORK, WIKI, _systems, home_of  # noqa: F401
 from tests.machines.support.fresh import WEB, fresh
@@ -10,16 +12,25 @@ NO_FORWARDING = "nft 'table inet own { chain forward { type filter hook forward 
 PATIENCE_S = 90.0
 
 
-def until_said(home, line, words):
-    def is_said():
+def until_reported(home, line, is_expected, what):
+    def is_reported():
         time.sleep(1)
-        return words in " ".join(home.stage.picluster(*line.split(), code=None).text.split())
+        return is_expected(fetch_json(home.stage, *line.split()))
 
     try:
-        home.stage.until(is_said, f"{line} says {words!r}", PATIENCE_S)
+        home.stage.until(is_reported, what, PATIENCE_S)
     finally:
         said = home.owner.asks(line)
     return said
+
+
+def is_unreachable(entry):
+    return "unreachable" in (reason["code"] for reason in entry["reasons"])
+
+
+def list_doubted_successors(status):
+    doubts = (condition for condition in status["conditions"] if condition["kind"] == "successor-doubted")
+    return [node for condition in doubts if is_unreachable(condition) for node in condition["nodes"]]
 
 
 def until_wiki_answers(home):
@@ -52,13 +63,17 @@ def a_pi_repairs_its_rules(home):
 
 
 def a_closed_pi_is_a_doubted_successor(home):
+    def blames_pi1(diagnosis):
+        problems = list_problems(diagnosis, "clients")
+        return [(one["node"], one["verdict"], "wiki" in one["seen"]) for one in problems] == [("pi1", "bad", True)]
+
     home.run("pi1", NO_FORWARDING)
-    until_said(home, "doctor", "clients would be unable to reach wiki on pi1")
+    until_reported(home, "doctor", blames_pi1, "doctor finds the firewall")
     home.run("pi3", NO_FORWARDING)
-    until_said(home, "ps wiki", "takes over, but may fail")
-    until_said(home, "ps wiki", "a firewall blocks access")
+    until_reported(home, "status", list_doubted_successors, "the successor is doubted")
     home.run("pi3", "nft delete table inet own")
-    until_said(home, "ps wiki", "pi3 takes over")
+    until_reported(home, "status", lambda status: not list_doubted_successors(status), "the doubt ends")
+    until_reported(home, "ps wiki", lambda services: services[0]["takeover"]["successor"] == "pi3", "pi3 is next")
 
 
 def an_app_that_nobody_reaches_moves(home):
@@ -67,18 +82,22 @@ def an_app_that_nobody_reaches_moves(home):
     until_wiki_answers(home)
     print(f"== the app has moved in {time.monotonic() - began_s:.0f} s", flush=True)
     assert home.find_holder("wiki") == "pi3"
-    until_said(home, "events", "a firewall blocks access")
+    lines = home.stage.picluster("events", "--json", "--since", "10m").text.splitlines()
+    events = [json.loads(line) for line in lines if line.startswith("{")]
+    assert ("pi2", "service-down", "unwell") in {(event["told_by"], event["kind"], event["reason"]) for event in events}
 
 
 def the_last_pi_has_no_check_mark(home):
+    def is_unwell(services):
+        return any(report["state"] == "unwell" and is_unreachable(report) for report in services[0]["nodes"])
+
     home.run("pi3", NO_FORWARDING)
-    said = until_said(home, "ps wiki", "unhealthy on pi")
-    assert "a firewall blocks access to its port" in " ".join(said.split())
+    said = until_reported(home, "ps wiki", is_unwell, "the blocked app is unhealthy")
     assert "✓ wiki" not in said
     for name in ("pi1", "pi2", "pi3"):
         home.run(name, "nft delete table inet own")
     until_wiki_answers(home)
-    until_said(home, "ps wiki", "✓ wiki")
+    home.stage.until(lambda: "✓ wiki" in home.stage.picluster("ps", "wiki", code=None).text, "it is well", PATIENCE_S)
 
 
 def a_pi_that_was_off_serves_no_old_guard(home):
@@ -94,7 +113,7 @@ def a_pi_that_was_off_serves_no_old_guard(home):
     while time.monotonic() < end_s:
         assert not gets_page(home.device, address, 80, "printer.home"), "pi3 serves the site with its old guard"
         time.sleep(0.05)
-    until_said(home, "status", "pi3")
+    until_reported(home, "status", lambda status: "pi3" in json.dumps(status["conditions"]), "status names pi3")
     home.owner.asks("up --yes", 0)
     stage.until(lambda: fetch_status(home.device, address, 80, "printer.home") == 403, "pi3 has the new guard")
     stage.world.cut_all()
