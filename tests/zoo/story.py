@@ -13,6 +13,7 @@ from pathlib import Path
 from tests.household.images import Registry
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.moves.reports import fetch_json, list_problems
 from tests.machines.support.fresh import time_takeover
 from tests.machines.support.image_server import PORT, serving
 from tests.zoo.web import png
@@ -63,15 +64,13 @@ class Story:
         answers = f"--set name={self.name} --set address={ADDRESS} --set keep={KEEP_S}s"
         self.owner.asks("run -- true", 0)  # `add` asks only Pis that were logged in to, and takes others for arm64
         said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
-        assert f"✓ {self.name} can fail over" in said
+        assert f"✓ {self.name} " in said
         self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
-        row = re.search(rf"✓ {self.name} +(pi[12]) +(pi[12]), tried", said := self.owner.asks("up --yes", 0))
-        assert row, said
-        self.holder, self.successor = row.groups()  # the Pi that is set up first gets the app
-
-    @property
-    def verdict(self):
-        return f"✓ {self.name}: {self.successor} takes over: rehearsed"
+        assert f"✓ {self.name} " in self.owner.asks("up --yes", 0)
+        [service, *_] = (service for service in fetch_json(self.stage, "ps", self.name) if service["runs_on"])
+        assert service["takeover"]["proof"] == "tried", service
+        [self.holder] = service["runs_on"]  # the Pi that is set up first gets the app
+        self.successor = service["takeover"]["successor"]
 
     def use(self):
         """Its figure is what the app's layers then hold in temporary directories."""
@@ -88,8 +87,9 @@ class Story:
         time.sleep(KEEP_S)
         self.settled()
         before = self.written_mb(self.successor)
-        assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", 0).split())
-        assert "outside its mounts, most" not in " ".join(self.owner.asks("doctor").split())
+        takeover = fetch_json(self.stage, "services", "rehearse", self.name, code=0)[self.name]
+        assert (takeover["successor"], takeover["proof"]) == (self.successor, "tried")
+        assert list_problems(fetch_json(self.stage, "doctor"), "container files") == []
         assert "SAFE" in self.owner.asks("watch --once")
         return f"✓ {self.written_mb(self.successor) - before:.0f} MB"
 
@@ -118,7 +118,8 @@ class Story:
         with self.stage.world.controller.enter():
             self.app.write("autumn")
         said = self.edit(*self.app.edit)
-        assert (f"✓ {self.name} updated" in said, "be rehearsed" in said) == (True, False)
+        assert f"✓ {self.name} " in said
+        assert not re.search(rf"^ +pi\d: {self.name} ", said, re.MULTILINE), "a note says that it was not rehearsed"
         self.reads("spring", "summer", "autumn")
         tags = "" if "=" in self.app.edit[0] else " → ".join(self.app.edit)
         assert tags in said

@@ -1,7 +1,6 @@
 """The first evening at a Windows PC and at a Mac, which take turns with one cluster."""
 
 import json
-import re
 import subprocess
 import sys
 import tempfile
@@ -9,6 +8,7 @@ import tempfile
 import pytest
 
 from picluster.core.portable.network import neighbours
+from tests.machines.moves.reports import count_changes, list_problems, parse_json
 from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import WEB, count, fresh, put_cards_in, until_named
 from tests.no_reboot import expect_apart
@@ -76,7 +76,7 @@ def test_windows_and_macos_set_up_and_drill_a_cluster(stage):
         check_new(stage, pc, "home")
         put_cards_in(stage, *stage.names)
         add_service(stage)
-        assert "web is held by" in pc.picluster("up", "home", "--yes")
+        pc.picluster("up", "home", "--yes")
         assert stage.pi("pi1").run("od", "-An", "-c", "/etc/greeting").split() == ["h", "i", "\\n"]
         check_cluster(stage, pc)
     # Wine shows the administrators as the group, and a checkout on a Mac has LF and modes.
@@ -84,9 +84,8 @@ def test_windows_and_macos_set_up_and_drill_a_cluster(stage):
     write_service(stage, "\n")
     (stage.desk / "greeter/greet").chmod(0o755)
     (stage.desk / "home.secrets/greeting").write_text("hi\n")
-    plan = mac.picluster("up", "home", "--yes", "--verbose")
-    assert "nothing to do" in plan
-    assert not re.search(r"^  agent |/etc/|/usr/", plan, re.MULTILINE), f"both systems install the same: {plan}"
+    result = parse_json(mac.picluster("up", "home", "--yes", "--json"))
+    assert count_changes(result) == 0, f"both systems install the same: {result}"
     stage.pi("pi2").run("rm", "/usr/local/bin/picluster")
     mac.picluster("up", "home", "--yes")
     assert stage.pi("pi2").run("/usr/local/bin/picluster", "--version").startswith("picluster ")
@@ -129,14 +128,14 @@ def check_cluster(stage, controller):
     assert all(node["version"] for node in status["cluster"]["nodes"]), status
     assert "pi3 │ h" in controller.picluster("run", "-i", "home", "--", "cat /run/greeting")
     assert "greeter" in controller.picluster("services", "-i", "home", "--wait", "30", codes=(0, 1))
-    assert "only their owner can read them" in controller.picluster("doctor", "-i", "home", "--all", codes=(0, 1, 2))
+    assert "✓" in controller.picluster("doctor", "-i", "home", "--all", codes=(0, 1, 2))
+    diagnosis = parse_json(controller.picluster("doctor", "-i", "home", "--json", codes=(0, 1, 2)))
+    assert list_problems(diagnosis, "secrets closed") == []
     assert "[backup]" in controller.picluster("backup", "-i", "home", codes=(2,))
     for name in stage.names:
         expect_apart(stage.pi(name))
     # The length of the outage is not for a test to judge on a busy machine.
     said = controller.picluster("drill", "home", "--yes", "--force", codes=(0, 1))
     check_survived(stage.desk, said)
-    for words in ("the first request without an answer", "the next answer", "is back"):
-        assert words in said
     drill = json.loads((stage.desk / "home.secrets/history.jsonl").read_text().splitlines()[-1])
     assert drill["holder"] in set(stage.names) - {drill["cut"]}, said

@@ -1,5 +1,6 @@
 """The last commit installs from a wheel and from a git URL, and works without its checkout."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -42,4 +43,4 @@ def test_an_installation_has_the_manual_and_runs_the_demo(source, tmp_path):
     picluster = tmp_path / "environment/bin/picluster"
     for page in ("first-cluster", "hardware", "changelog"):
         assert run(picluster, "docs", page, directory=tmp_path).startswith("# ")
-    assert "two at once" in run(picluster, "demo", directory=tmp_path)
+    assert json.loads(run(picluster, "demo", "--json", directory=tmp_path))

@@ -89,7 +89,7 @@ def test_data_and_the_files_of_the_controller_come_back_from_s3(bucket, path, tm
 
     (desk.data / "numbers").write_bytes(os.urandom(300_000))
     before = desk.content()
-    assert "rejected the login" in job({**LOGIN, "AWS_SECRET_ACCESS_KEY": "wrong"}).back_up(desk.service).failure
+    assert "backup/environment" in job({**LOGIN, "AWS_SECRET_ACCESS_KEY": "wrong"}).back_up(desk.service).failure
     desk.job = job(LOGIN)
     assert desk.job.back_up(desk.service).failure == ""
     (desk.data / "numbers").write_text("spoilt")

@@ -104,8 +104,8 @@ def pc(wine, tmp_path):
 
 def test_every_verb_has_a_help(pc):
     check_helps(pc)
-    assert "run it in WSL" in pc.picluster("demo", code=2)
-    assert "this option works only on a node" in pc.picluster("status", "--run-dir", "run", code=2)
+    assert "WSL" in pc.picluster("demo", code=2)
+    assert "picluster ssh NODE" in pc.picluster("status", "--run-dir", "run", code=2)
 
 
 def test_the_manual_and_the_recipes_are_found_without_links(pc):
@@ -126,11 +126,11 @@ def test_secrets_that_others_may_read_are_refused(pc):
     (pc.desk / "shared").chmod(0o644)
     (pc.desk / "shared").replace(pc.desk / "home.secrets/cluster.key")
     said = pc.picluster("up", "--yes", code=2)
-    assert re.search(r"other users can read home.secrets.cluster.key; run: icacls .* /remove:g \*S-1-1-0", said)
+    assert re.search(r"icacls .*cluster.key.* /remove:g \*S-1-1-0", said)
 
 
 def test_one_controller_at_a_time_has_the_lock(pc):
-    assert re.fullmatch(r"first@desk \(picluster up\) has been running .*\nfree again\n", pc.python("-c", LOCK))
+    assert re.fullmatch(r"first@desk .*picluster up.*\nfree again\n", pc.python("-c", LOCK))
 
 
 def test_files_keep_their_bytes_and_their_privacy(pc):

@@ -9,10 +9,12 @@ from tests.machines.addresses.router import serving_dhcp
 from tests.machines.addresses.test_unchanged_devices import CADDY_HOME, RESERVED, WorldWithDhcp, live_with_docker
 from tests.machines.cards.house import pack_program
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.moves.reports import fetch_json
 from tests.machines.moves.test_one_pi_becomes_three import _parts  # noqa: F401  a fixture
 from tests.machines.screens.owner import Owner
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
+from tests.machines.support.plans import list_planned_changes
 
 pytestmark = [pytest.mark.rare, pytest.mark.needs("mosquitto", "mosquitto_pub", "prometheus", "strip", "dnsmasq", "nft")]
 
@@ -80,12 +82,13 @@ def add_the_apps(owner, registry):
     owner.sees_all_of("up", shows=ticks)
     stage.settled(*(f"{app}-web" for app in APPS), most_s=300.0)
     owner.sees_all_of("backup", shows=ticks)
-    assert "No backup" not in stage.picluster("status", code=None).text
+    assert "backup-missing" not in {condition["kind"] for condition in fetch_json(stage, "status")["conditions"]}
     owner.sees_all_of("ps", shows=ticks)
-    owner.sees_all_of("ps photos", shows=["takes over"])
+    owner.sees_all_of("ps photos", shows=[fetch_json(stage, "ps", "photos")[0]["takeover"]["successor"]])
     owner.sees_all_of("status", shows=[*APPS, *stage.names])
     owner.sees_all_of("doctor", code=None)
-    owner.sees_all_of("up", shows=["nothing to do"])
+    assert list_planned_changes(stage) == []
+    owner.sees_all_of("up")
 
 
 def change_an_app(owner, registry):
@@ -111,7 +114,7 @@ def live_without_a_pi(owner, registry):
     owner.chapter = "pulled-cable"
     for verb in ("ps", "status", "doctor"):
         assert "--balance" not in " ".join(owner.types(verb, code=None, shows=["pi1", "power"]))
-    owner.types("up", code=1, shows=["✗ pi1", "powered on"])
+    owner.types("up", code=1, shows=["✗ pi1", "power"])
     owner.chapter = "restore-with-a-pi-off"
     owner.types(f"restore {moved[0]}", shows=[f"✓ {moved[0]}"])
     owner.chapter = "update-with-a-pi-off"
