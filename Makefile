@@ -6,6 +6,7 @@
 ##   make quick                the fast tests alone, as in: make quick ARGS=tests/inventory
 ##   make check                formatting, lint, types (the controller's also for macOS and Windows), and a build without warnings
 ##   make format               fix what the formatter and the linter can fix
+##   make expected             rewrite the expected output of tests, after a change to messages, screens or help
 ##   make docs                 the manual as a searchable site, in build/site; ARGS=serve shows it while you write
 ##   make constraints          pin the developers' tools in constraints.txt anew; ARGS=--upgrade takes their newest versions
 ##   make clean                remove what make has set up here, and the tools' caches
@@ -71,7 +72,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs constraints release-check bench-idle bench-planned-work bench-app-edit bench-failover bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: expected docs constraints release-check bench-idle bench-planned-work bench-app-edit bench-failover bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n -E 's/^## ?//p' Makefile
 
@@ -115,6 +116,9 @@ quick: $(VENV)/dev
 
 test: $(VENV)/dev
 	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "smoke or ($(FAST))" $(ARGS)
+
+expected: $(VENV)/dev
+	@$(BIN)/python -m pytest --rewrite $(ARGS)
 
 test-all: $(VENV)/dev
 	@$(PROGRAMS) --if-root test

@@ -1,4 +1,4 @@
-"""docs/reference/commands.md is generated from the help texts. After changing one: pytest tests/cli --rewrite-verbs"""
+"""docs/reference/commands.md is generated from the help texts. After changing one: make expected"""
 
 import re
 from pathlib import Path
@@ -84,7 +84,5 @@ def test_the_page_explains_every_option_under_its_command():
             assert re.search(rf"^- `{', '.join(option.names)}.*`: \S", sections[command], re.MULTILINE), (command, option)
 
 
-def test_the_page_of_verbs_is_the_programs_own_help(request):
-    if request.config.getoption("--rewrite-verbs", default=False):
-        PAGE.write_text(page(), encoding="utf-8")
-    assert PAGE.read_text(encoding="utf-8") == page()
+def test_the_page_of_verbs_is_the_programs_own_help(expect):
+    expect(PAGE, page())

@@ -1,7 +1,7 @@
 """A stage for scripted scenes: members, a network in which each datagram takes one millisecond, a script in plain words.
 
 A scene is a text file in `scenes/`, as in etcd-io/raft's `testdata`: lines that begin with `>` are the script, the lines
-after them are what happened. `pytest tests/failover --rewrite-scenes` writes down anew what happens; the difference is then
+after them are what happened. `make expected` writes down anew what happens; the difference is then
 the thing to read. Everything is exact: there is no chance in it, and time is whole microseconds.
 
     > nodes pi1 pi2 pi3                 who votes and is a candidate; `box*` is a witness

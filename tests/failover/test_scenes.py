@@ -23,13 +23,8 @@ def played(scene: str) -> str:
 
 
 @pytest.mark.parametrize("path", SCENES, ids=lambda path: path.stem)
-def test_scene(path: Path, request: pytest.FixtureRequest) -> None:
-    written = path.read_text(encoding="utf-8")
-    now = played(written)
-    if request.config.getoption("--rewrite-scenes", default=False):
-        path.write_text(now, encoding="utf-8")
-        return
-    assert now == written
+def test_scene(path, expect):
+    expect(path, played(path.read_text(encoding="utf-8")))
 
 
 def test_there_are_scenes() -> None:
