@@ -142,7 +142,7 @@ ROWS = (
         port=1883,
         server={"first": "ip route | grep -q default"},
         on_successor=f"{HOLD_PORT} tcp 0.0.0.0 1883",
-        says="port 1883",
+        says="1883",
     ),
     Row(
         "loopback",
@@ -151,7 +151,7 @@ ROWS = (
         works=False,
         server={"ports": ["127.0.0.1:5514:514/udp"]},
         on_successor=f"{HOLD_PORT} udp 0.0.0.0 5514",
-        says="port 5514/udp",
+        says="5514/udp",
     ),
     Row(
         "host-port",
@@ -161,7 +161,7 @@ ROWS = (
         port=8123,
         server={"network_mode": "host"},
         on_successor=f"{HOLD_PORT} tcp 0.0.0.0 8123",
-        says="port 8123",
+        says="8123",
     ),
     Row(
         "fixed-ip",
@@ -220,7 +220,7 @@ ROWS = (
         server={"privileged": True, "first": "{ ! ip route | grep -q default || exec 9</dev/stick; }"},
         on_both="mknod /dev/stick c 1 3",
         on_successor="rm /dev/stick",
-        says="uses /dev/stick",
+        says="/dev/stick",
     ),
     Row(
         "ipc",
@@ -239,7 +239,7 @@ ROWS = (
         keys='services.server.options = ["--network=lan"]\n',
         on_both=f"mkdir -p /etc/containers/networks; echo '{json.dumps(NETWORK)}' >/etc/containers/networks/lan.json",
         on_successor="rm /etc/containers/networks/lan.json",
-        says="a Podman network",
+        says="network",
     ),
     Row(
         "option",

@@ -1,5 +1,6 @@
 """Pis play the story of `tests.docker_judge`, and have to answer as Docker does."""
 
+import itertools
 import json
 import time
 
@@ -9,6 +10,7 @@ from picluster.services.logs.places import LOGS
 from picluster.services.logs.remote.reader import LogFile
 from tests.docker_judge import docker, images, story
 from tests.docker_judge.expected import expected
+from tests.machines.apps.reports import read_events, select_mishaps
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -63,11 +65,10 @@ def test_containers_see_the_same_and_live_the_same(stage):
         answers = story.play(pis, stage.desk, f"127.0.0.1:{PORT}")
         wanted = expected(json.loads(docker.ANSWERS.read_text()))
         assert {name: (answers.get(name), wanted.get(name)) for name, _ in {*answers.items()} ^ {*wanted.items()}} == {}
-        events = pis.owner.asks("events", 0)
-        assert "lives-worker" not in events.replace("lives-worker runs on", "").replace(
-            "lives-worker is no longer running", ""
-        )
-        assert "is leaving this node" not in events
+        events = [*itertools.dropwhile(lambda event: event["service"] != "lives-worker", read_events(stage))]
+        assert events
+        assert select_mishaps(event for event in events if event["service"] == "lives-worker") == [], "it ends on purpose"
+        assert [event for event in events if event["kind"] in ("leaving", "released")] == [], "no failure moves the address"
 
 
 @pytest.mark.machine

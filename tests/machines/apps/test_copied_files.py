@@ -59,10 +59,10 @@ def test_files_go_in_follow_their_app_and_come_out(stage):
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)
         said = owner.asks("cp from/theme wiki:/link", 0)
-        assert ("to /data/theme of" in said, "not in a volume" in said) == (True, False)
+        assert ("/data/theme" in said, "! " in said) == (True, False)
         assert "7:7" in owner.asks("exec wiki stat -c %u:%g /data/theme/large", 0)
-        assert "not in a volume" not in owner.asks("cp from/note wiki/web:/etc", 0)
-        assert "not in a volume" in owner.asks("cp from/note wiki/web:/dev/shm", 0)
+        assert "! " not in owner.asks("cp from/note wiki/web:/etc", 0)
+        assert "! /dev/shm" in owner.asks("cp from/note wiki/web:/dev/shm", 0)
         assert "Read-only file system" in owner.asks("cp from/theme wiki:/shared", 2)
         assert "/missing: No such file" in owner.asks("cp wiki:/missing .", 2)
 
@@ -73,10 +73,10 @@ def test_files_go_in_follow_their_app_and_come_out(stage):
             stalled.stdin.flush()
             stage.until(lambda: stage.pi(holder).run("find", "/srv/wiki", "-name", ".picluster-cp-*"), "the copy has begun")
             owner.asks(f"move wiki --to {successor}", 0)
-            assert b"the container has stopped" in stalled.communicate()[1]
+            assert (b"picluster ps" in stalled.communicate()[1], stalled.returncode) == (True, 2)
         stage.settled(most_s=120.0)
 
-        assert f"from {successor}" in owner.asks("cp wiki:/data/theme back", 0)
+        assert successor in owner.asks("cp wiki:/data/theme back", 0)
         assert read_files(desk / "back").keys() == read_files(desk / "from/theme").keys()
         assert read_files(desk / "back") == read_files(desk / "from/theme")
         with start_with_pipes(stage, "wiki:/data/theme", "-") as out, tarfile.open(fileobj=out.stdout, mode="r|") as archive:

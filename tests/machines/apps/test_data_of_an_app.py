@@ -3,6 +3,8 @@
 import json
 import re
 
+from picluster.core.conditions.reasons import Code
+from tests.machines.apps.reports import find_reasons, read_json
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, Owner, logs_after_a_failure
 from tests.machines.support.fresh import card_of, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
@@ -56,7 +58,8 @@ def test_a_folder_takes_its_files_to_another_volume_and_what_was_set_aside_comes
         owner.asks("up --yes", 0)
         owner.writes("album", "spring", "pi1", "pi2")
         inventory.write_text(base + APP + APART)
-        assert "the files of /srv/album/photos are copied to /srv/large" in owner.asks("up --yes", 0)
+        notices = read_json(stage, "up", "--yes", code=0)["plan"]["notices"]
+        assert any("/srv/album/photos" in notice and "/srv/large" in notice for notice in notices)
         owner.until_served(album="spring")
         stage.pi("pi1").run("sh", "-c", "echo summer >/srv/large/note")
         inventory.write_text(base + APP)
@@ -65,7 +68,7 @@ def test_a_folder_takes_its_files_to_another_volume_and_what_was_set_aside_comes
 
         assert {piece["volume"] for piece in kept(owner, "removed")} == {"large"}
         [old] = (piece for piece in kept(owner, "before-edit") if piece["node"] == "pi2")
-        assert re.search(rf"{old['id']}  album  from before an edit, .* ago, \d+ MB", owner.asks("services kept", 0))
+        assert re.search(rf"{old['id']} +album .*\d+ MB", owner.asks("services kept", 0))
         stage.settled("album", nodes=PIS, most_s=120.0)
         owner.asks(f"services kept --restore {old['id']} --yes", 0)
         owner.until_served(album="spring")
@@ -78,15 +81,14 @@ def test_a_folder_takes_its_files_to_another_volume_and_what_was_set_aside_comes
         stage.settled("album", nodes=PIS, most_s=120.0)
         [waiting] = {"pi1", "pi2"} - {holder := owner.holder("album")}
         compose.write_text(COMPOSE.format(2))
-        assert "no node has tested the change" in owner.asks(f"up --yes --limit {waiting}", 1)
+        troubles = read_json(stage, "up", "--yes", "--limit", waiting, code=1)["report"]["troubles"]
+        assert any("album" in trouble and holder in trouble for trouble in troubles), "only its Pi can try a version"
         stage.world.cut(waiting)
         stage.world.flash(waiting, card_of(stage, waiting))
         stage.world.plug(waiting)
         stage.world.wait_for_ssh(waiting)
         owner.asks(f"up --yes --limit {waiting}")
-        stage.until(
-            lambda: "not been tested with its data" in owner.asks("services"), "the new card refuses its version", 90.0
-        )
+        stage.until(lambda: find_reasons(stage, waiting, Code.UNTRIED), "the new card refuses its version", 90.0)
         stage.world.cut(holder)
         owner.until_status_names("services accept album")
         owner.types("services accept album")
@@ -100,22 +102,24 @@ def test_a_service_waits_for_its_folder_until_the_owner_gives_that_up(stage):
     inventory.write_text(base + DIARY)
     with logs_after_a_failure(stage):
         stage.world.cut("pi3")
-        assert "diary waits until picluster up has reached all voters" in owner.asks("up --yes", 1)
+        notices = read_json(stage, "up", "--yes", code=1)["plan"]["notices"]
+        assert any("diary" in notice and "picluster up" in notice for notice in notices)
+        assert stage.pi("pi1").run("systemctl", "is-active", "diary", check=False) != "active", "pi3 may know of its data"
         stage.world.plug("pi3")
         stage.world.wait_for_ssh("pi3")
         owner.asks("up --yes --limit pi3", 0)
-        assert "nothing to do" in owner.asks("up --yes", 0)
+        assert [node["changes"] for node in read_json(stage, "up", "--yes", code=0)["report"]["nodes"]] == [0, 0, 0]
         stage.pi("pi1").run("sh", "-c", "echo years >/srv/diary/note")
         stage.world.cut("pi1")
         stage.world.flash("pi1", card_of(stage, "pi1"))
         stage.world.plug("pi1")
         stage.world.wait_for_ssh("pi1")
-        said = owner.asks("up --yes", 1)
-        assert "diary waits on pi1 because its data is missing from /srv/diary" in said
-        assert "its data is missing from its folder" in owner.asks("services", 1)
-        starts = stage.pi("pi1").run("journalctl", "--unit=diary", "--grep=does not start", "--quiet").splitlines()
+        assert re.search("/srv/diary.*picluster recover", owner.asks("up --yes", 1))
+        owner.asks("services", 1)
+        assert find_reasons(stage, "pi1", Code.DATA_MISSING)
+        starts = stage.pi("pi1").run("journalctl", "--unit=diary", "--grep=picluster services", "--quiet").splitlines()
         assert 0 < len(starts) < 20, "a refusal is not tried again at once"
-        assert "no copy or backup of its data is left" in owner.types("recover", 1)
+        assert set(re.findall(r"--use diary=(\S+)", owner.types("recover", 1))) == {"empty"}
         owner.types("recover --use diary=empty")
         stage.pi("pi1").run("sh", "-c", "echo anew >/srv/diary/note")
         owner.until_served(diary="anew")

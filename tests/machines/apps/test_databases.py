@@ -14,6 +14,7 @@ import pytest
 
 from tests.docker_judge import images as plain
 from tests.household import images
+from tests.machines.apps.reports import read_json, read_takeovers
 from tests.machines.apps.test_rehearsed_takeovers import add
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -120,9 +121,10 @@ def test_the_manual_takes_postgresql_to_its_next_major_version_and_back(stage):
         type_line(stage, stop)
         type_line(stage, dump)
         compose.write_text(PAPERS.replace("postgres:15", "postgres:17").replace("db15", "db17"))
-        assert 'To start empty, use { "db17" = "" }' in " ".join(owner.asks("up --yes", 2).split())
+        [refusal] = read_json(stage, "up", "--yes", code=2)["plan"]["refusals"]
+        assert (refusal["code"], '{ "db17" = "" }' in refusal["way"]) == ("folder-changed", True)
         inventory.write_text(f'{before}folders = {{ db17 = "" }}\n')
-        assert "papers-db starts with an empty" in " ".join(type_line(stage, f"{update} --yes").split())
+        assert re.search("papers-db .*/db15", type_line(stage, f"{update} --yes")), "it names the folder that stays"
         type_line(stage, load)
         type_line(stage, start)
         assert ask("select count(*), current_setting('server_version_num')::int / 10000 from letters") == "1000|17"
@@ -146,7 +148,9 @@ def test_mariadb_goes_from_pages_of_4_kib_to_16(stage):
         source = f"long __sysconf(int); long sysconf(int name) {{ return name == {PAGE_SIZE} ? {size} : __sysconf(name); }}"
         subprocess.run(["gcc", "-shared", "-nostdlib", "-xc", "-o", library, "-"], input=source, text=True, check=True)
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        assert "✓ shop pi1 pi2, tried" in " ".join(owner.asks("up --yes", 0).split())
+        owner.asks("up --yes", 0)
+        takeover = read_takeovers(stage)["shop"]
+        assert (takeover["successor"], takeover["proof"]) == ("pi2", "tried")
         owner.asks("exec shop -- mariadb shop -e 'create table orders select * from seq_1_to_1000'", 0)
         assert "24576" in owner.asks("exec shop -- busybox stat -c %s /var/lib/mysql/tc.log", 0)
         time.sleep(8)  # twice its keep

@@ -114,8 +114,9 @@ def undo_a_setting(table, owner):
     """A setting of one container breaks the other. It stays in the inventory, while a takeover starts the earlier one."""
     compose = table.stage.desk / "undone/compose.yml"
     compose.write_text(compose.read_text().replace('"good"', '"bad"'))
-    said = " ".join(owner.asks("up undone --yes").split())
-    table.expect("the setting was undone", "The earlier version was reinstalled." in said, expected=True)
+    owner.asks("up undone --yes", 1)
+    table.expect("the setting was undone", "MOOD=good" in table.run("pi1", "podman inspect undone-side"), expected=True)
+    table.until_each("works again", [row for row in ROWS if row.name == "undone"], table.works_at_home, 60)
 
 
 @fresh(3, powered=False, prepared=True, most_s=2_400.0)

@@ -1,7 +1,9 @@
 """The commands that clean a card work while not even root can write a byte to it."""
 
 import json
+import re
 
+from tests.machines.apps.reports import parse_json
 from tests.machines.apps.test_rehearsed_takeovers import SERVER, add, starts
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -16,7 +18,7 @@ LOOKING = {
     "logs hog": "has-started",
     "exec hog ls /tmp": "1.log",
     "exec -u 7:8 -w /tmp -e A=b hog sh -c 'echo $(id -u):$(id -g) $PWD $A $DB_PASSWORD'": "7:8 /tmp b open-sesame",
-    "services kept": "no data is set aside",
+    "services kept --json": '"kept": []',
 }
 """Each with a part of what it prints."""
 
@@ -42,7 +44,9 @@ def fill_card(pi):
 
 
 def read_diagnosis(owner):
-    return " ".join(owner.asks("doctor").split())
+    findings = parse_json(owner.asks("doctor --json", 2))["findings"]
+    [finding] = (one for one in findings if (one["check"], one["node"], one["verdict"]) == ("disk space", "pi1", "bad"))
+    return " ".join((finding["seen"], finding["mend"], finding["command"]))
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
@@ -61,11 +65,11 @@ def test_a_full_card_names_its_cause_and_is_cleaned(stage):
             owner.asks("backup beside")  # it may end before the space is measured again
             assert stage.pi("pi3").run("find", "/var/lib/picluster-backup", "-name", "*-temp-*") == ""
         with stage.full("pi3", left_bytes=100_000_000):
-            assert "pi3 is too full for this backup" in owner.asks("backup beside", 2)
+            assert re.search("pi3.*picluster doctor", owner.asks("backup beside", 2))
         owner.asks("backup beside", 0)
         clean_after_other_files(owner, pi)
         assert starts(stage, BESIDE) == 1
-        assert "! the card of pi1 is still full" in (said := owner.asks("stop beside", 0))
+        assert re.search("! .*pi1.*picluster doctor", said := owner.asks("stop beside", 0))
         assert "✓" not in said
 
 
@@ -74,8 +78,8 @@ def clean_after_a_container(stage, owner, pi):
     for command, expected in LOOKING.items():
         assert expected in owner.asks(command)
     owner.asks("exec -T hog sh -c 'exit 7'", 7)
-    assert "GB outside its volumes, mostly in /tmp" in read_diagnosis(owner)
-    assert "✓ hog runs on pi1" in owner.types("restart hog-server").replace("hog-server", "hog")
+    assert re.search(r"hog-server .*\d GB .*/tmp\b", read_diagnosis(owner))
+    assert re.search("✓ hog.* pi1", owner.types("restart hog-server"))
     assert free_bytes(pi) > GB
 
     let_hog_fill_card(stage, pi)
@@ -97,8 +101,8 @@ def clean_after_other_files(owner, pi):
     pi.run("sh", "-ec", f"mkdir -p {aside}; fallocate -l {GB} {aside}/old.btrfs")
     fill_card(pi)
     diagnosis = read_diagnosis(owner)
-    assert "GB, mostly in /var/spool" in diagnosis
-    assert "Set-aside data takes 1.0 GB" in diagnosis
+    assert re.search(r"\d GB\D*/var/spool", diagnosis)
+    assert re.search(r"\b1\.0 GB\D*picluster services kept", diagnosis)
     [piece] = json.loads(owner.asks("services kept --json", 0))["kept"]
     owner.asks(f"services kept --delete {piece['id']} --yes", 0)
     assert free_bytes(pi) > 0.9 * GB

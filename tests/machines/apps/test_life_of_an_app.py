@@ -3,13 +3,16 @@ site and more room, and is removed."""
 
 import base64
 import json
+import re
 import shutil
 import urllib.request
 
 import pytest
 
+from picluster.core.conditions.reasons import Code
 from tests.household import images
 from tests.machines.apps.miniflux import COMPOSE, PASSWORD, PROGRAMS
+from tests.machines.apps.reports import find_reasons, read_invocation, read_json, read_volumes
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
@@ -50,10 +53,6 @@ def holder(stage):
     return next(service["runs_on"][0] for service in listed if service["service"] == "news-db")
 
 
-def start_of(pi, service):
-    return pi.run("systemctl", "show", "--value", "--property=InvocationID", f"container-{service}")
-
-
 def leave_data_on_old_machine(stage):
     """Miniflux makes its own data, which is then put where Docker would have it, on pi3."""
     assert ask(stage, "from before")
@@ -73,7 +72,7 @@ def has_copy_with(pi, word):
 
 def has_fresh_copy(pi, other):
     """On a slow machine a copy is out of date at times, and a power cut just then rightly leaves the app waiting."""
-    state = json.loads(pi.run("/opt/picluster/bin/picluster", "volumes", "--json"))["news"]
+    state = read_volumes(pi)["news"]
     return other in state.get("current", ()) and state["copies_s"].get(other, 5) < 5
 
 
@@ -82,7 +81,7 @@ def grow(stage, pi):
     pi.run("touch", "/srv/news/filler")
     pi.run("fallocate", "--keep-size", f"--length={(used + free) * 85 // 100 - used}", "/srv/news/filler")
     pi.run("sync", "--file-system", "/srv/news")
-    stage.until(lambda: "% full" in stage.picluster("services", code=None).text, "the volume is nearly full", 90.0)
+    stage.until(lambda: find_reasons(stage, pi.name, Code.VOLUME_LOW), "the volume is nearly full", 90.0)
     inventory = stage.desk / "home.toml"
     inventory.write_text(inventory.read_text().replace('size = "600 MB"\n', ""))
     stage.picluster("up", "--yes", most_s=300.0)
@@ -100,7 +99,7 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
     (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=first\n")
     answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", "keep=10 s")
     said = stage.picluster("services", "add", "./news", *(f"--set={answer}" for answer in answers)).text
-    assert "news can fail over, and loses about the last 10 s" in said.partition("Next:")[0].splitlines()[-1]
+    assert re.search(r"✓ news .*\b10 s", said)
     with inventory.open("a") as text:
         text.write("[apps.news.services.miniflux]\nwatch_s = 2\n")
 
@@ -124,12 +123,12 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
         assert ask(stage, "after the cut")
         stage.world.wait_for_ssh(dead)
 
-        database = start_of(stage.pi(other), "news-db")
+        database = read_invocation(stage.pi(other), "news-db")
         (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=second\n")
         with inventory.open("a") as text:
             text.write('[sites."news.home"]\nservice = "news"\n')
         stage.picluster("up", "--yes", most_s=400.0)
-        assert start_of(stage.pi(other), "news-db") == database
+        assert read_invocation(stage.pi(other), "news-db") == database
         shown = stage.picluster("services", "exec", "news/miniflux", "--", "sh", "-c", "echo is $MAINTENANCE_MESSAGE")
         assert "is second" in shown.text
         asked = ("busybox", "nslookup", "-type=a", "db.", "127.0.0.11")
@@ -137,11 +136,13 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
         until_it_has(stage, "from before", "beforethecut", "after the cut", address=WEB, host="news.home")
         grow(stage, stage.pi(holder(stage)))
 
-        assert "The data of news stays on pi1 and pi2" in stage.picluster("services", "remove", "news", "--yes").text
+        removal = read_json(stage, "services", "remove", "news", "--yes", code=0)
+        assert removal["data"] == [{"volume": "news", "nodes": ["pi1", "pi2"]}]
         stage.picluster("up", "--yes", most_s=300.0)
     assert stage.pi(other).run("podman", "ps", "--quiet") == ""
     files = [stage.pi(name).host_path_of("/var/lib/picluster-volumes/news.btrfs") for name in ("pi1", "pi2")]
     assert all(file.exists() for file in files)
+    assert "news" in stage.picluster("services", "remove", "--delete-data").text
     stage.picluster("services", "remove", "news", "--delete-data", "--yes")
     assert not any(file.exists() for file in files)
-    assert "no data is left over" in stage.picluster("services", "remove", "--delete-data").text
+    assert "news" not in stage.picluster("services", "remove", "--delete-data").text

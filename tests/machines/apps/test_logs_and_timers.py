@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from picluster.lab.booted.hardware import Hardware
 from picluster.services.logs.places import log_path
 from tests.household.phone import COMPUTER
+from tests.machines.apps.reports import ON_NODE
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry
@@ -45,7 +46,6 @@ timeout_s = 5
 command = ["sh", "-c", "echo private words; sleep 777 & wait"]
 """
 CHATTER = """awk 'BEGIN { for (n = 1; n <= 40000; n++) print "chatter", n }'"""
-ON_NODE = "/opt/picluster/bin/picluster"
 TWO_TURNS_S = 200.0
 
 
@@ -81,6 +81,10 @@ class Story:
     def logs(self, *words):
         return self.stage.picluster("logs", *words).text
 
+    def has_rung(self, *, is_resolved):
+        messages = (request.content for request in self.phone.requests if request.method == "POST")
+        return any("timer:cloud.tidy" in message["about"] and message["resolved"] is is_resolved for message in messages)
+
     def list_invocations(self):
         return self.on_node(
             "pi2", "systemctl", "show", "--property=InvocationID", "container-cloud-web", "container-cloud-chatty"
@@ -104,12 +108,13 @@ class Story:
         self.expect("docs timers" in text, "exec names the way on another node", text)
         self.wait(lambda: self.read_file("pi1", "chatty").startswith("#"), "the log is trimmed")
         text = self.logs("cloud/chatty", "--tail", "all")
-        self.expect("has discarded" in text and "chatter 40000" in text, "logs tells of dropped lines", text[:500])
+        self.expect("picluster docs logs" in text and "chatter 40000" in text, "logs tells of dropped lines", text[:500])
         journal = self.on_node("pi1", "journalctl", "--output=cat")
-        self.expect("chatter 9" not in journal and "their allowances" not in journal, "the journal is spared")
+        trimmer = self.on_node("pi1", "systemctl", "show", "--value", "--property=Description", "picluster-logs")
+        self.expect("chatter 9" not in journal and trimmer not in journal, "the journal is spared")
 
     def fail(self):
-        self.wait(lambda: "home: The scheduled command tidy of cloud failed" in self.phone.titles, "the phone rings")
+        self.wait(lambda: self.has_rung(is_resolved=False), "the phone rings")
         self.wait(lambda: "timeout_s" in self.read_file("pi1") and "/proc/1/" in self.read_file("pi1"), "both have run")
         self.wait(lambda: "sleep 777" not in self.on_node("pi1", ON_NODE, "exec", "cloud", "busybox", "ps"), "it is killed")
 
@@ -123,7 +128,7 @@ class Story:
         self.wait(lambda: self.read_file("pi2").count("/proc/1/") > runs, "the successor runs the command")
         self.print_in("pi2", "web", "echo after the takeover")
         text = self.logs("cloud/web")
-        self.expect("pi1 is not responding" in text and "after the takeover" in text, "logs names the missing Pi", text)
+        self.expect("pi1" in text and "after the takeover" in text, "logs names the missing Pi", text)
         self.stage.world.plug("pi1")
         self.stage.world.wait_for_ssh("pi1")
         self.stage.settled("cloud-web", most_s=TWO_TURNS_S)
@@ -137,7 +142,7 @@ class Story:
             self.print_in("pi2", "web", "echo a new line")
             self.expect(self.stage.says(follower, "a new line"), "a follower gets new lines")
         self.wait(lambda: not self.on_node("pi1", "sh", "-c", "grep -sx journalctl /proc/*/comm"), "the reader ends")
-        self.wait(lambda: "home: The scheduled command tidy of cloud works again" in self.phone.titles, "the phone rings")
+        self.wait(lambda: self.has_rung(is_resolved=True), "the phone rings")
         self.apply("")
         self.expect(self.list_invocations() == invocations, "the edits restart no container")
         for node in ("pi1", "pi2"):
@@ -149,7 +154,7 @@ class Story:
         self.stage.picluster("services", "stop", "cloud")
         text = self.logs("cloud/web", "--tail", "all")
         print(text)
-        order = r"oldest log entry.*pi1 [^\n]*an important line.*last words.*pi2 [^\n]*after the takeover"
+        order = r"pi1 [^\n]*an important line.*last words.*pi2 [^\n]*after the takeover"
         self.expect(re.search(order, text, re.DOTALL), "the Pis are merged by time")
         first, second = (set(re.findall(rf"{node} .*:tick\]: tick (\S+) 33 /tmp red", text)) for node in ("pi1", "pi2"))
         self.expect(first and second and first.isdisjoint(second), "it runs as it was written, and on one Pi in a minute")

@@ -1,11 +1,13 @@
 """New settings of an app take the short way through an update, and leave no mixture either."""
 
+import re
 import signal
 import urllib.request
 
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry
+from tests.machines.support.plans import list_planned_changes
 
 ADDRESSES = {"alone": "10.77.0.110", "shared": "10.77.0.111"}
 APP = """[apps.{0}]
@@ -57,18 +59,18 @@ def test_a_variable_is_kept_or_undone_also_after_ctrl_c_and_a_power_cut(stage):
         stage.settled("alone-web", "shared-web")
         for app in ADDRESSES:
             write_turn(stage, app, "bad")
-            assert "exited with code 3" in stage.picluster("up", "--yes", code=1, most_s=200.0).text
+            assert "code 3" in stage.picluster("up", "--yes", code=1, most_s=200.0).text
             assert read_turns(stage, app)[-1] == "first"
             write_turn(stage, app, "second")
             with stage.begun("up", "--yes", "--verbose") as process:
                 code = stage.ended(process, 200.0)
                 output = process.stdout.read()
             assert code == 0, output
-            assert f"the new version of {app} answers" in output
+            assert re.search(rf"pi1: .*\b{app}\b.* \d+ s\b", output), "it tells for how long it watches the app"
             surveys.append(output.count("pi1: asking"))
             assert read_turns(stage, app)[-1] == "second"
         assert "bad" not in read_turns(stage, "alone")
-        assert "nothing to do in" in stage.picluster("up", "--yes").text
+        assert list_planned_changes(stage) == []
 
         write_turn(stage, "alone", "third")
         with stage.begun("up", "--yes") as process:

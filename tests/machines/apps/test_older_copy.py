@@ -3,7 +3,9 @@
 import re
 from contextlib import ExitStack
 
+from picluster.core.conditions.reasons import Code
 from tests.household.phone import COMPUTER
+from tests.machines.apps.reports import find_reasons, read_services
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -17,7 +19,6 @@ services:
 volumes:
   photos:
 """
-AGE = r"received its last copy \d+ (s|min) ago"
 COMMAND = "services accept album"
 
 
@@ -50,12 +51,12 @@ def test_one_command_from_the_phone_takes_the_older_copy(stage):
         [successor] = {"pi1", "pi2"} - {holder}
         owner.writes("album", "spring", successor)
         stage.settled("album", nodes=PIS, most_s=120.0)
-        stage.until(lambda: " s old" in owner.asks("ps"), "ps shows the age of the copy")
+        stage.until(lambda: read_services(stage)["album"]["copy_age_s"] is not None, "the copy has an age")
         owner.asks(f"{COMMAND} --yes", 2)
 
         stage.pi(successor).run("systemctl", "stop", "picluster-volumes")
         owner.writes("album", "summer")
-        stage.until(lambda: "one copy of its data" in owner.asks("ps"), "the copy is struck out", 60.0)
+        stage.until(lambda: find_reasons(stage, holder, Code.ONE_COPY), "the copy is struck out", 60.0)
         stage.world.cut(holder)
         stage.pi(successor).run("systemctl", "start", "picluster-volumes")
 
@@ -72,5 +73,6 @@ def test_one_command_from_the_phone_takes_the_older_copy(stage):
         stage.settled("album", nodes=PIS, most_s=120.0)
         assert "summer" in stage.pi(holder).run("sh", "-c", "cat /var/lib/picluster-volumes/album/kept/*/photos/note")
         asks_the_pis_for_their_storage(owner)
-        assert re.search(AGE, find_messages()[0])
-        assert re.search(AGE, shown)
+        age = rf"{successor} [^.]*\d+ (s|min)\b"
+        assert re.search(age, find_messages()[0])
+        assert re.search(age, shown)

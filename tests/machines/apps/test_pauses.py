@@ -4,6 +4,8 @@ import signal
 import socket
 import time
 
+from picluster.core.conditions.reasons import Code
+from tests.machines.apps.reports import find_reasons, read_events
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -73,10 +75,11 @@ def outlives_the_switch(album):
         connection.sendall(b"GET /starts HTTP/1.0\r\n\r\n")
         assert len(answer.read().partition("\n\n")[2].splitlines()) == 1
     album.stage.settled("album", nodes=PIS, most_s=120.0)
-    events = " ".join(album.owner.asks("events", 0).split())
-    assert f"album is paused on {holder} because its lease renewal is late: eth0 has no link" in events
-    assert "album resumed after a pause" in events
-    assert "unhealthy" not in events
+    events = [event for event in read_events(album.stage) if (event["told_by"], event["service"]) == (holder, "album")]
+    changes = [(event["kind"], event["reason"]) for event in events]
+    assert changes[-2:] == [("service-down", "paused"), ("service-up", "")], events
+    assert any("eth0" in event["text"] for event in events if event["reason"] == "paused"), events
+    assert ("service-down", "unwell") not in changes
 
 
 def does_not_hang_systemd(album):
@@ -106,8 +109,8 @@ def moves_with_all_data_if_its_agent_stays_away(album):
     album.shell(holder, "systemctl start picluster")
 
     def is_told():
-        events = " ".join(album.owner.asks("events --since 1m").split())
-        return f"album on {holder} was killed by picluster because another node took over" in events
+        events = read_events(album.stage, since="1m", code=None)
+        return (holder, "album", "lease-kill") in {(one["told_by"], one["service"], one["reason"]) for one in events}
 
     album.stage.until(is_told, "the cause of the kill", 60.0)
 
@@ -121,7 +124,7 @@ def keeps_all_data_if_its_pi_boots_last(album):
     [other] = {"pi1", "pi2"} - {holder}
     world.wait_for_ssh(other)
     album.stage.until(
-        lambda: "which wrote last" in album.shell(other, "journalctl -b -u picluster-volumes"), "the wait", 90.0
+        lambda: any(holder in wait.value() for wait in find_reasons(album.stage, other, Code.DATA_WAITS)), "the wait", 90.0
     )
     world.plug(holder)
     album.owner.until_served(album="winter")

@@ -8,7 +8,9 @@ from contextlib import suppress
 
 import pytest
 
+from picluster.core.conditions.reasons import Code
 from tests.docker_judge import images
+from tests.machines.apps.reports import find_reasons, read_takeovers
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh, time_takeover
@@ -50,8 +52,12 @@ def add(stage, **apps):
 
 
 def proofs(stage):
-    listed = json.loads(stage.picluster("services", "--json", code=None).text)
-    return {one["app"]: one["takeover"]["proof"] for one in listed}
+    return {app: takeover["proof"] for app, takeover in read_takeovers(stage).items()}
+
+
+def find_rehearsal(page, service, node):
+    [view] = (view for view in json.loads(page)["cluster"]["services"] if view["name"] == service)
+    return next(rehearsal for rehearsal in view["rehearsals"] if rehearsal["node"] == node)
 
 
 def starts(stage, number):
@@ -92,24 +98,29 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         )
     first.run("sh", "-ec", f"{NAS_IS_ON}; mount /mnt/nas; touch /usr/lib/processor/atomics")
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        said = " ".join(owner.asks("up --yes", 1).split())
-        assert re.search("✓ cinema (pi1 pi2|pi2 pi1), tried", said)
-        assert "! photos: no failover: pi2: the share /mnt/nas/photos is not mounted" in said
-        assert 'pi2 could not start it in a rehearsal: unifi-db crashes with "Illegal instruction"' in said
-        assert "The CPU of pi2 cannot run that image" in said
-        untried = "! tunnel: {} takes over: not tried because an offline copy also fails on {}"
-        assert untried.format("pi2", "pi1") in said or untried.format("pi1", "pi2") in said
+        said = owner.asks("up --yes", 1)
+        lines = ("✓ cinema", "! photos.*pi2.*/mnt/nas/photos", "pi2.*unifi-db.*Illegal instruction", "! tunnel")
+        assert [line for line in lines if not re.search(line, said)] == []
+        takeovers = read_takeovers(stage)
+        assert [takeovers[app]["proof"] for app in ("cinema", "unifi", "tunnel")] == ["tried", "failed", "not-tried"]
+        assert [app for app, takeover in sorted(takeovers.items()) if not takeover["successor"]] == ["photos", "unifi"]
+        assert "/mnt/nas/photos" in [reason.value() for reason in find_reasons(stage, "pi2", Code.NO_SHARE)]
+        assert find_rehearsal(status_page(stage), "unifi-db", "pi2")["blames_processor"]
         assert "AT RISK" in owner.asks("status")
         assert "| cannot reach /hooks/t0ken" in owner.asks("services rehearse tunnel", 1)
         page = status_page(stage)
-        assert "tunnel-server exited with code 1" in page
+        for node in ("pi1", "pi2"):
+            rehearsal = find_rehearsal(page, "tunnel-server", node)
+            assert (rehearsal["outcome"], "tunnel-server" in rehearsal["cause"]) == ("failed", True)
         assert "t0ken" not in page + owner.asks("services --json")
 
-        if "✓ cinema pi2" in said:  # either node may win the first election
+        if takeovers["cinema"]["successor"] == "pi1":  # either node may win the first election
             owner.asks("move cinema --to pi1", 0)
         second.run("sh", "-c", "fallocate -l $(($(df --output=avail -B1 / | tail -n 1) - 300000000)) /var/log/old")
         said = owner.asks("services rehearse cinema", 1)
-        assert ("| not enough free space for …" in said, "Free up space on pi2" in said) == (True, True)
+        assert "| not enough free space for …" in said
+        rehearsal = find_rehearsal(status_page(stage), "cinema-server", "pi2")
+        assert (rehearsal["blames_room"], "pi2" in rehearsal["cure"]) == (True, True)
         assert "open-sesame" not in owner.asks("services --json") + owner.asks("doctor")
         assert "/mnt/nas" in owner.read[-6_000:]
         assert "not enough free space for open" not in second.run("journalctl"), "a rehearsal's lines stay off the card"
@@ -119,7 +130,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         owner.asks("services rehearse cinema", 0)
         owner.asks("services rehearse unifi", 0)
         assert proofs(stage) == {"photos": "tried", "unifi": "tried", "cinema": "tried", "tunnel": "not-tried"}
-        assert "failover of tunnel is untested" in owner.asks("status")
+        assert re.search("READY.*tunnel", owner.asks("status"))
         assert (starts(stage, 61), second.run("ls", "/mnt/nas/photos")) == (1, ""), "no rehearsal has written to the data"
         assert traces(first) + traces(second) == ""
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.machines.apps.reports import read_volumes
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.apps.test_older_copy import COMPOSE
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
@@ -27,13 +28,13 @@ def test_the_successor_takes_over_with_the_replica_from_before(stage):
         stage.settled("album", nodes=PIS, most_s=120.0)
         owner.writes("album", "spring", successor)
 
-        def read_log():
-            return stage.pi(holder).run("journalctl", f"--unit={REPLICATOR}", "--invocation=0")
+        def read_state():
+            return read_volumes(stage.pi(holder)).get("album", {})
 
         stage.pi(successor).run("systemctl", "stop", REPLICATOR)
         stage.pi(holder).run("systemctl", "restart", REPLICATOR)
-        stage.until(lambda: "is not responding" in read_log(), "the first transfer has failed", 60.0)
-        assert "current on" not in read_log()
+        stage.until(lambda: successor in read_state().get("problems", ()), "the first transfer has failed", 60.0)
+        assert successor in read_state()["current"]
         stage.world.cut(holder)
         stage.pi(successor).run("systemctl", "start", REPLICATOR)
         owner.until_served(album="spring")

@@ -7,7 +7,9 @@ from collections import Counter
 
 import pytest
 
+from picluster.core.conditions.reasons import Code
 from picluster.lab.booted.hardware import Hardware
+from tests.machines.apps.reports import find_reasons, read_events, select_mishaps
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
@@ -50,8 +52,7 @@ def judge_blackout(stage, count):
         [(holder, _)] = Counter(name for name, _ in starts).most_common(1)
         stage.picluster("standby", holder, most_s=600.0)
         apps.answers(time.monotonic())
-        events = stage.picluster("events", "--since", "1h", most_s=120.0).text
-        assert re.findall(r".*(?:killed|is being restarted|has failed|is unhealthy).*", events) == []
+        assert select_mishaps(read_events(stage)) == []
         assert set(count_starts(stage).values()) == {1}
 
 
@@ -84,9 +85,7 @@ def test_a_start_may_wait_for_another_unit_and_has_its_quota_only_while_it_runs(
         assert read_quota(holder) == "500ms"
         stage.pi(other).run("sh", "-c", ORDER_AFTER_A_SLEEPER)
         with stage.begun("move", "app0", "--to", other) as command:
-            stage.until(
-                lambda: "waiting for another unit" in stage.picluster("ps", code=None).text, "ps names the wait", 60.0
-            )
+            stage.until(lambda: find_reasons(stage, other, Code.AWAITS_UNIT), "the wait is reported", 60.0)
             assert command.wait(120) == 0
         apps.settle()
         assert {view["well"] for view in json.loads(stage.picluster("ps", "--json", code=None).text)} == {True}

@@ -3,6 +3,7 @@ takeover. That takeover comes under load, and shows that the default `keep` hold
 
 import itertools
 import json
+import re
 from contextlib import suppress
 
 import pytest
@@ -11,6 +12,7 @@ from picluster.errors import LabError
 from tests.household import images, news
 from tests.household.broken_versions import ERROR
 from tests.household.home import Home, pause
+from tests.machines.apps.reports import read_invocation, read_volumes
 from tests.machines.services.test_updates import writing
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
@@ -47,8 +49,13 @@ def database(home):
 
 def settled(home):
     """The node on which it runs, and the one that would take over."""
-    report = home.ask(lambda: (said := database(home)).get("if_it_died", "").endswith("takes over") and said, "a successor")
-    return report["runs_on"][0], report["if_it_died"].split()[0]
+    report = home.ask(lambda: (said := database(home)) and said["takeover"]["successor"] and said, "a successor")
+    return report["runs_on"][0], report["takeover"]["successor"]
+
+
+def list_codes(home, node):
+    reports = (report for report in database(home).get("nodes", ()) if report["node"] == node)
+    return [reason["code"] for report in reports for reason in report["reasons"]]
 
 
 def schema(home, node):
@@ -73,13 +80,15 @@ def cut_under_load(home, node, reader, numbers):
     url = "postgres://postgres@127.0.0.1/postgres"
 
     def changes_of_record():
-        return [line for line in pi.run("journalctl", "--unit=picluster-volumes").splitlines() if "current on" in line]
+        """The replicator logs the list of current copies whenever that changes."""
+        return re.findall(r"(?m)^.*news: .* pi\d(?:, pi\d)*$", pi.run("journalctl", "--unit=picluster-volumes"))
 
     pi.run(*client, f"{news.TOOLS}/pgbench", "--initialize", url)
     home.run(pause(KEEP_S))
     settled(home)
     before = changes_of_record()
-    assert before[-1].endswith("pi1, pi2")
+    assert any(line.endswith("pi1, pi2") for line in before)
+    assert sorted(read_volumes(pi)["news"]["current"]) == ["pi1", "pi2"]
     with suppress(LabError):  # not every machine can
         home.world.slow_down()
     pi.run("systemd-run", "--unit=load", *client, f"{news.TOOLS}/pgbench", "--client=4", "--rate=100", "--time=600", url)
@@ -108,16 +117,21 @@ def test_an_app_and_its_schema_go_back_together(stage):
         first, second = settled(home)
         before = schema(home, first)
         assert "sessions" in before
+        starts = [read_invocation(stage.pi(first), "news-miniflux")]
+
+        def was_restarted():
+            starts.append(read_invocation(stage.pi(first), "news-miniflux"))
+            return starts[-1] != starts[-2]
 
         with writing(home, reader, numbers) as (confirmed, errors):
             for kind in ("crashing-migration", "wrong-migration"):
                 code, said = update(home, news.BROKEN[kind])
-                assert (code, "failed in its rehearsal" in said, f"| {ERROR}" in said) == (1, True, True), said
-        assert "raise its start_s" in said
+                assert (code, was_restarted(), f"| {ERROR}" in said) == (1, False, True), said
+        assert "start_s" in said
         assert (errors, schema(home, first)) == ([], before)
 
         code, said = update(home, news.BROKEN["hidden-migration"], only=())
-        assert (code, "was rolled back" in said) == (1, True), said
+        assert (code, was_restarted()) == (1, True), said
         with stage.world.controller.enter():
             assert reader.read() == set(confirmed), "it answers when `up` says so"
         assert schema(home, first) == before
@@ -126,7 +140,7 @@ def test_an_app_and_its_schema_go_back_together(stage):
 
         home.must("maintenance", "on")  # then the executor does not start them, in their order
         code, said = update(home, news.BROKEN["hidden-migration"] + " # again", only=())
-        assert (code, "was rolled back" in said, schema(home, first)) == (1, True, before), said
+        assert (code, was_restarted(), schema(home, first)) == (1, True, before), said
         home.must("maintenance", "off")
 
         code, said = update(home, news.version(1))
@@ -135,7 +149,7 @@ def test_an_app_and_its_schema_go_back_together(stage):
         assert set(schema(home, first)) == {*before, news.table(1)}
 
         home.must("backup")
-        assert "passed its health check" in home.must("rehearse", "news").output
+        assert "✓ news" in home.must("rehearse", "news").output
         stage.until(lambda: has_copy_of_update(stage.pi(second)), "the other node has the new data", 60.0)
         promised = cut_under_load(home, first, reader, numbers)
         home.ask(lambda: reader.write(0) or True, "the other node answers")
@@ -145,8 +159,8 @@ def test_an_app_and_its_schema_go_back_together(stage):
         assert (home.ask(reader.read, "it answers"), schema(home, second)) == (set(confirmed), before)
 
         stage.world.plug(first)
-        home.ask(lambda: "missed an update" in json.dumps(database(home)), "the node that was off knows it")
-        assert not database(home)["if_it_died"].endswith("takes over")
+        home.ask(lambda: "outdated" in list_codes(home, first), "the node that was off knows it")
+        assert database(home)["takeover"]["successor"] is None
         home.must("up", "--yes")
         assert settled(home) == (second, first)
         home.must("move", "news", "--to", first)

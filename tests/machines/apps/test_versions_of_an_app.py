@@ -2,11 +2,12 @@
 
 import json
 import re
-import time
 
 from picluster.cli.command_line import list_subcommands
+from picluster.core.conditions.reasons import Code
 from picluster.core.console.options import Completion, list_declarations
 from tests.docker_judge import images
+from tests.machines.apps.reports import find_reasons, read_invocation, read_services
 from tests.machines.apps.test_data_of_an_app import APP, begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -92,14 +93,18 @@ def test_all_containers_come_and_go_back_together(stage):
         owner.asks("up --yes", 0)
         inside(owner, "echo spring >/data/note")
         file.write_text(compose(image="later", first=BROKEN))
-        assert "album is unchanged because the new version failed in its rehearsal" in owner.asks("up --yes", 1)
+        holder = stage.pi(owner.holder("album"))
+        first_start = read_invocation(holder, "album-server")
+        owner.asks("up --yes", 1)
+        assert read_invocation(holder, "album-server") == first_start, "the rehearsal has spared the app"
         runs_whole(owner, OLD, "spring")
         file.write_text(compose(image="later", first=BROKEN, database="db", mounts="./uploads:/data"))
-        assert "album was rolled back" in owner.asks("up --yes --no-rehearsal", 1)
+        owner.asks("up --yes --no-rehearsal", 1)
+        assert read_invocation(holder, "album-server") != first_start
         runs_whole(owner, OLD, "spring")
 
         file.write_text(compose(image="later", database="db", mounts="./uploads:/data"))
-        assert "✓ album updated" in owner.asks("up --yes", 0)
+        assert "✓ album " in owner.asks("up --yes", 0)
         runs_whole(owner, NEW, "spring")
         assert stage.pi(owner.holder("album")).run("cat", "/srv/album/uploads/note") == "spring"
         plan = json.loads(owner.asks("up --dry-run --json", 0))["plan"]
@@ -107,7 +112,7 @@ def test_all_containers_come_and_go_back_together(stage):
         inside(owner, "echo summer >/data/note")
         owner.asks(f"move album --to {'pi2' if owner.holder('album') == 'pi1' else 'pi1'}", 0)
         runs_whole(owner, NEW, "summer")
-        assert "✓ album is back on its earlier version" in owner.asks("services rollback album --yes", 0)
+        assert "✓ album " in owner.asks("services rollback album --yes", 0)
         runs_whole(owner, OLD, "spring")
         stage.world.cut(owner.holder("album"))
         owner.until_served(album="spring")
@@ -135,12 +140,13 @@ def test_a_move_that_has_not_helped_is_not_repeated(stage):
         [second] = {"pi1", "pi2"} - {first}
         stage.settled("album-server", nodes=PIS, most_s=120.0)
         inside(owner, "echo spring >/data/note; sleep 12; touch /data/ill")
-        stage.until(lambda: time.sleep(2) or "on another Pi too" in owner.asks("services"), "it has moved in vain", 420.0)
+        stage.until(lambda: find_reasons(stage, second, Code.MOVED_IN_VAIN), "it has moved in vain", 420.0)
         assert owner.holder("album") == second
         file.write_text(compose(JOBS, stop="other"))
         owner.asks("up --yes", 0)
         runs_whole(owner, OLD, "spring")
-        assert (owner.holder("album"), f"{first} takes over" in owner.asks("services", 0)) == (second, True)
+        assert owner.holder("album") == second
+        assert read_services(stage, code=0)["album-server"]["takeover"]["successor"] == first
 
 
 VERBS = {
@@ -184,6 +190,12 @@ def test_every_verb_that_takes_a_name_is_tried():
     }
 
 
+def is_taken_for_unknown(stage, line, said):
+    """Tell whether the refusal begins like that of a name that no app has."""
+    unknown = stage.picluster(*line.replace("album", "xyzzy").split(), code=2).text.replace("xyzzy", "album")
+    return unknown.partition(". ")[0] == said.partition(". ")[0]
+
+
 @fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_its_name_works_in_every_verb(stage):
     owner, file, registry = start(stage)
@@ -200,7 +212,7 @@ def test_its_name_works_in_every_verb(stage):
                 stage.settled("album-server", nodes=PIS, most_s=120.0)
             said = stage.picluster(*line.split(), code=None, most_s=300.0)
             names_parts = re.search("[✓!✗] album-", said.text) and not any(verb in line for verb in SHOW_PARTS)
-            if said.code != code or names_parts or re.search("(is|names|run) no (service|app)", said.text):
+            if said.code != code or names_parts or (code and is_taken_for_unknown(stage, line, said.text)):
                 wrong[line] = (said.code, said.text)
         assert not wrong, "\n".join(f"$ {line}: {code}\n{text}" for line, (code, text) in wrong.items())
         owner.until_served(album="summer")

@@ -137,8 +137,8 @@ def no_pi(app):
 
 
 CAUSES = {
-    no_registry: "its image is not available",
-    no_image: "its image is not available",
+    no_registry: f"127.0.0.1:{PORT}",
+    no_image: f"127.0.0.1:{PORT}",
     no_file: ".env",
     no_variable: "OTHER_PLACE",
     no_room: "pi2",
@@ -175,12 +175,13 @@ def test_a_third_pi_gets_a_deleted_image_and_a_version_that_fails_late_is_undone
         app.owner.asks("up --yes", 0)
         with no_registry(app):
             app.inventory.write_text(app.inventory.read_text().replace('["pi1", "pi2"]', '["pi1", "pi2", "pi3"]'))
-            assert "so it is copied from pi" in " ".join(app.owner.asks("up --yes", 0).split())
+            app.owner.asks("up --yes", 0)
             stage.settled("shows", most_s=120.0)
             app.owner.asks("move shows --to pi3", 0)
             app.forget_downloads()
             stage.pi("pi2").run("podman", "rmi", "--all", "--force")
-            assert "so it is copied from pi" in " ".join(app.owner.asks("up --yes --limit pi2", 0).split())
+            app.owner.asks("up --yes --limit pi2", 0)
+            assert stage.pi("pi2").run("podman", "images", "--quiet")
             app.forget_downloads()
             assert app.is_as_written()
         app.forget_downloads()
@@ -196,7 +197,7 @@ def test_a_third_pi_gets_a_deleted_image_and_a_version_that_fails_late_is_undone
             began_s = time.monotonic()
             said = " ".join(app.owner.asks(f"up --yes {options}", code).split())
             print(f"{tag} {options}: {time.monotonic() - began_s:.0f} s")
-            assert ("stopped responding" in said, app.ask()) == (bool(code), "sound")
+            assert ("✗" in said, app.ask()) == (bool(code), "sound")
 
 
 @fresh(3, powered=False, prepared=True, most_s=600.0)

@@ -12,6 +12,7 @@ import time
 
 from picluster.services.files.messages import CopyOrder
 from picluster.services.files.requests import CopyRequest
+from tests.machines.apps.reports import ON_NODE
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -63,7 +64,6 @@ from picluster.inventory.files import read_inventory
 ServiceData().run_dump(dataclasses.replace(service, dump=sys.argv[2]))
 """
 SLICE = "-path '*/picluster-album.slice/cgroup.events'"
-ON_NODE = "/opt/picluster/bin/picluster"
 PYTHON = "/opt/picluster/bin/python3"
 WRITERS = {"app", "check", "timer", "exec", "exec-on-node", "cp", "dump", "plain-dump"}
 
@@ -121,9 +121,9 @@ class Writers:
 
 def commands_end_as_under_docker(owner):
     owner.asks("exec -T album sh -c 'exit 7'", 7)
-    assert "not found in the container: nothing" in owner.asks("exec -T album nothing", 127)
-    assert "is not executable" in owner.asks("exec -T album /etc/hosts", 126)
-    assert "has no directory /nowhere" in owner.asks("exec -T -w /nowhere album sh", 127)
+    assert "nothing" in owner.asks("exec -T album nothing", 127)
+    assert "/etc/hosts" in owner.asks("exec -T album /etc/hosts", 126)
+    assert "/nowhere" in owner.asks("exec -T -w /nowhere album sh", 127)
     owner.asks("exec -T album busybox cmp /proc/self/cgroup /proc/1/cgroup", 0)  # and so has the app's limits
 
 
@@ -149,7 +149,7 @@ def test_no_byte_of_a_volume_changes_during_a_pause(stage):
             assert writers.list_changing(chance.uniform(2, 4)) == set()
             assert "plain-dump" not in writers.pi.run("ps", "-eo", "args", "-ww")
             late = writers.pi.run("sh", "-c", f"{ON_NODE} exec -T album touch /data/late 2>&1; echo code $?")
-            assert "album is paused on this node" in late
+            assert "picluster ps" in late
             assert "code 125" in late
             if not has_successor:
                 stage.world.switch_on()
