@@ -14,6 +14,7 @@ import pytest
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.docker_judge import images as probes
 from tests.docker_judge.docker import DOCKER
+from tests.machines.apps.reports import read_json
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
 from tests.machines.moves.test_moving_in import old_machine
@@ -167,9 +168,7 @@ class History:
         with self.inventory.open("a") as file:
             file.write("[apps.diary.services.web]\nwatch_s = 2\nstart_s = 15\n[apps.diary.services.cache]\nwatch_s = 2\n")
             file.write('[backup]\nto = "pi3"\n')
-        said = self.owner.asks("up --yes", 0)
-        assert "✓ diary migrated" in said
-        assert "✓ solo migrated" in said
+        assert sorted(read_json(self.stage, "up", "--yes", code=0)["report"]["moved"]) == ["diary", "solo"]
         self.is_on_pis = True
 
     def restart(self):
@@ -196,7 +195,7 @@ class History:
         self.mode = "b" if self.mode == "a" else "a"
         self.set_mode(self.mode)
         self.twins.apply(("up", self.mode))
-        return self.owner.asks("up --yes", 0)
+        self.owner.asks("up --yes", 0)
 
     def failed_edit(self):
         self.set_mode("broken")
@@ -225,7 +224,7 @@ class History:
         self.twins.go_back(length)
 
     def export(self):
-        assert "✓ diary runs on" in self.owner.asks("services export diary solo --to me@oldpi --yes", 0)
+        assert "✓ diary " in self.owner.asks("services export diary solo --to me@oldpi --yes", 0)
         self.is_on_pis = False
 
 

@@ -1,10 +1,9 @@
 """Apps whose layers keep them from starting come back after a power cut. Those that fail for another reason keep theirs."""
 
 import json
-import re
 import shlex
-import time
 
+from tests.machines.apps.reports import read_json, until_copied
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -42,13 +41,6 @@ def write_apps(stage, inventory, base):
     inventory.write_text(base + "".join(sections))
 
 
-def read_json(stage, *words):
-    """Return None while the cluster does not answer. A Pi that is down causes a warning beside the JSON."""
-    text = stage.picluster(*words, "--json", code=None, most_s=120.0).text
-    start = re.search(r"^[\[{]", text, re.MULTILINE)
-    return json.JSONDecoder().raw_decode(text[start.start() :])[0] if start else None
-
-
 @fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_a_broken_layer_keeps_no_app_down(stage):
     owner, inventory, base = begin(stage)
@@ -78,7 +70,7 @@ def test_a_broken_layer_keeps_no_app_down(stage):
             shell(app, "echo mine >/note; echo rows >/data/rows")
         shell("ledger", "echo rows >/scratch/ledger.sqlite")
         shell("typo", "touch /data/typo")
-        time.sleep(12)  # the copy
+        until_copied(stage, stage.pi("pi1"))
         stage.world.cut("pi1")
 
         await_reason("ledger", "layer-suspected")

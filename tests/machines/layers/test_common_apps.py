@@ -5,12 +5,13 @@ and all sizes are estimates.
 """
 
 import json
+import re
 import shlex
-import time
 
 import pytest
 
 from tests.docker_judge import images as probes
+from tests.machines.apps.reports import parse_json, read_findings, until_copied
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
 from tests.machines.layers.test_as_under_docker import _docker  # noqa: F401
@@ -85,19 +86,20 @@ def test_a_month_brings_no_alarm_and_no_question(stage):
             docker.run(f"docker exec home-{image}-1 sh -ec {shlex.quote(f'{PUT}; {once}; {format_days(image)}')}")
         before = [docker.run(f"docker exec home-{image}-1 {line}") for image, line in READ_KEPT_FILES.items()]
         owner.asks("services add --from me@oldpi --yes --set 'keep=4 s' --set 'nodes=pi1 pi2'", 0)
-        said = owner.asks("up --yes", 0)
-        assert "✓ home migrated" in said
-        assert "outside its mounts" not in said
+        said = owner.asks("up --yes --json", 0)
+        assert parse_json(said)["report"]["moved"] == ["home"]
+        assert "services kept" not in said, "no layer is set aside"
+        assert not re.search(r"\d [kMG]B", json.dumps(parse_json(said)["plan"].get("notices"))), "no layer is too large"
         assert [run_on_pis(image, line).strip() for image, line in READ_KEPT_FILES.items()] == before
 
         for image in MONTH:
             run_on_pis(image, format_days(image))
-        time.sleep(8)  # the copy
-        snapshot = stage.settled(*services, nodes=PIS, most_s=180.0)
+        holder = stage.pi(owner.holder("home"))
+        until_copied(stage, holder)
+        stage.settled(*services, nodes=PIS, most_s=180.0)
         assert "✓ home" in owner.asks("ps", 0)
         assert "SAFE" in owner.asks("watch --once")
-        assert "no container writes much outside its mounts" in " ".join(owner.asks("doctor --all").split())
+        assert {finding["verdict"] for finding in read_findings(stage, "container files")} == {"good"}
         assert json.loads(owner.asks("services kept --json", 0))["kept"] == []
-        holder = stage.pi(snapshot.services[0].runs_on[0])
         find = ("find", "/var/lib/picluster-layers/home/_layers", "-name")
         assert (holder.run(*find, "pihole.log*"), len(holder.run(*find, "sess_*").split())) == ("", DAYS)

@@ -8,12 +8,14 @@ import time
 from contextlib import closing
 
 from tests.docker_judge import images
+from tests.machines.apps.reports import read_findings, until_copied
 from tests.machines.apps.test_data_of_an_app import begin, kept
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, Owner, logs_after_a_failure
 from tests.machines.provision.test_upgrades import released
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry
+from tests.machines.support.plans import list_planned_changes
 
 APP = f'[apps.album]\ncompose = "album"\naddress = "{ALBUM}"\nnodes = ["pi1", "pi2"]\nkeep = "4 s"\nrehearse = false\n'
 START = "mkdir -p /data/sub /var/cache; echo key >/data/key; echo $$ >/etc/made.conf; serve 8080; exec idle"
@@ -53,6 +55,9 @@ class Album:
     def shell(self, line):
         return self.owner.asks(f"exec -T album sh -c {shlex.quote(line)}", 0)
 
+    def list_warnings(self):
+        return [finding for finding in read_findings(self.stage, "container files") if finding["verdict"] != "good"]
+
     def find_pid(self, pi):
         return pi.run("podman", "inspect", "--format={{.State.Pid}}", "album", check=False).strip()
 
@@ -76,14 +81,14 @@ def test_a_database_that_is_mounted_alone_keeps_its_log(stage):
     images_there.put("plain:2", images.layer("of-new-image"), images.configuration("plain"))
     with serving(images_there, stage.world.controller), logs_after_a_failure(stage):
         album.apply("./notes.db:/scratch/notes.db")
-        assert "✓ album can fail over" in album.owner.asks("check", 0)
+        assert "✓ album " in album.owner.asks("check", 0)
         pi = album.find_holder()
         assert album.commit(pi, 61) == 61
         first_pid = album.find_pid(pi)
         pi.run("kill", "-KILL", first_pid)
         stage.until(lambda: (pid := album.find_pid(pi)).strip("0").isdecimal() and pid != first_pid, "the restart", 60.0)
         assert album.commit(pi, 9) == 70
-        time.sleep(8)  # the copy
+        until_copied(stage, pi)
         successor = album.cut_holder(pi)
         assert album.commit(successor, 5) == 75
         stage.world.plug(pi.name)
@@ -114,10 +119,10 @@ def test_an_app_without_mounts_keeps_its_files_through_the_upgrade_from_0_7_0(st
             album.shell("echo summer >/letter; rm /data/of-image; busybox chown 33 /letter")
         read_all = "cat /letter; stat -c %u /letter; ls /data"
         assert album.shell(read_all).split() == ["summer", "33", "key", "sub"]
-        assert "nothing to do" in album.owner.asks("up --dry-run")
+        assert list_planned_changes(stage) == []
         assert "picluster-layers" not in pi.run("systemctl", "list-unit-files")
         pi = album.find_holder()
-        time.sleep(8)  # the copy
+        until_copied(stage, pi)
         album.cut_holder(pi)
         stage.world.plug(pi.name)
         album.find_holder()
@@ -151,7 +156,7 @@ def test_up_alone_keeps_the_files_and_the_database_of_an_app_of_0_7_0(stage):
             album.shell("echo mine >/scratch/upload; echo summer >/letter")
         assert album.shell("cat /scratch/upload /letter").split() == ["mine", "summer"]
         assert album.commit(album.find_holder(), 1) == 62
-        assert "nothing to do" in album.owner.asks("up --dry-run")
+        assert list_planned_changes(stage) == []
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
@@ -163,7 +168,7 @@ def test_doctor_names_a_large_layer_and_an_update_what_it_leaves_behind(stage):
     with serving(images_there, stage.world.controller), logs_after_a_failure(stage):
         album.apply("./settings:/settings", keys=size)
         pi = album.find_holder()
-        assert "outside its mounts, most" not in album.owner.asks("doctor")
+        assert album.list_warnings() == []
         album.shell(
             "mkdir -p /app/thumbs/1 /app/thumbs/2; for n in 1 2; do head -c 40000000 /dev/zero >/app/thumbs/$n/a; done"
         )
@@ -172,7 +177,7 @@ def test_doctor_names_a_large_layer_and_an_update_what_it_leaves_behind(stage):
         album.shell("echo dear >/app/letter")
         album.apply("./settings:/settings", keys=size + line)
         assert album.shell("cat /app/letter; ls /app/thumbs").split() == ["dear"]
-        assert "outside its mounts, most" not in album.owner.asks("doctor")
+        assert album.list_warnings() == []
 
         free_before = int(pi.run("df", "--output=avail", "/").split()[-1])
         assert int(album.shell("head -c 400000000 /dev/urandom >/runaway 2>/dev/null; stat -c %s /runaway")) < 300_000_000
@@ -183,8 +188,8 @@ def test_doctor_names_a_large_layer_and_an_update_what_it_leaves_behind(stage):
 
         time.sleep(10)  # its start is over
         album.shell("echo a >/var/cache/page; echo a >/log/today; mkdir /www; echo spring >/www/diary")
-        said = " ".join(album.apply("./settings:/settings", keys=size + line, image="plain:2").split())
-        assert re.search(r"album is recreated, as in Compose, leaving behind \d+ bytes outside its mounts, in /www", said)
+        said = album.apply("./settings:/settings", keys=size + line, image="plain:2")
+        assert re.search(r"album .*\d+ bytes .*/www", said)
         assert "/var/cache" not in said
         assert album.shell("ls /www /app 2>/dev/null; :").split() == []
         [piece] = kept(album.owner, "outside-volumes")

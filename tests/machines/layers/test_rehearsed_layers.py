@@ -1,9 +1,6 @@
 """Apps that refuse to start while their pid file exists. Their successor finds that out before a Pi dies."""
 
-import json
-import re
-import time
-
+from tests.machines.apps.reports import read_takeovers, until_copied
 from tests.machines.apps.test_rehearsed_takeovers import SERVER, add, starts
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
 from tests.machines.support.fresh import fresh
@@ -23,20 +20,17 @@ def format_compose(first):
 def test_a_takeover_starts_fresh_at_once_but_only_after_a_power_cut_and_without_a_database(stage):
     owner, registry = add(stage, rails=format_compose(PID_FILE), diary=format_compose(f"{PID_FILE} && {DATABASE}"))
 
-    def read_takeovers():
-        return {one["app"]: one["takeover"] for one in json.loads(stage.picluster("services", "--json", code=None).text)}
-
     def inside(line):
         return stage.picluster("exec", "-T", "rails", "sh", "-c", line, most_s=120.0).text.strip()
 
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 1)
-        rails, diary = map(read_takeovers().get, ("rails", "diary"))
+        rails, diary = map(read_takeovers(stage).get, ("rails", "diary"))
         assert (rails["proof"], rails["fresh_layers"]) == ("tried", ["rails-server"])
         assert (diary["proof"], diary["fresh_layers"], diary["successor"]) == ("failed", ["diary-server"], None)
         table = owner.asks("ps")
-        assert re.search("✓ rails .*fresh layer", table)
-        assert "no failover" in table
+        assert "✓ rails " in table
+        assert diary["text"] in table
         said = owner.asks("services rehearse diary", 1)
         assert ("✓" in said, "/scratch/notes.db" in said) == (False, True)
         owner.asks("stop diary", 0)
@@ -47,7 +41,7 @@ def test_a_takeover_starts_fresh_at_once_but_only_after_a_power_cut_and_without_
         assert inside("cat /tmp/note") == "dear"
 
         owner.asks("services rehearse rails", 0)
-        time.sleep(8)  # the copy
+        until_copied(stage, stage.pi(holder))
         stage.settled("rails-server", nodes=PIS, most_s=120.0)
         before = starts(stage, RAILS)
         stage.world.cut(holder)

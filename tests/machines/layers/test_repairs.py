@@ -9,7 +9,7 @@ import time
 
 from tests.machines.apps.test_data_of_an_app import begin, kept
 from tests.machines.cluster.test_worst_days import ALBUM, logs_after_a_failure
-from tests.machines.support.fresh import fresh
+from tests.machines.support.fresh import YES, fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry
 
@@ -162,7 +162,7 @@ def recreate_on_a_full_volume(shop):
     shop.asks("up --force-recreate shop/web --yes")
     assert count_large_layers() == 1
     shop.shell("cat /dev/urandom >/log/big; true")
-    shop.asks("up --force-recreate shop/web", answers=[("delete the layer", "y")])
+    shop.asks("up --force-recreate shop/web", answers=[(YES, "y")])
     assert count_large_layers() == 1
     assert shop.shell("cat /data/row; test ! -e /log/big") == ["kept"]
 
