@@ -18,8 +18,10 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.reasons import Code
 from tests.docker_judge import images as probes
 from tests.loops import loop_device, write_lsblk
+from tests.machines.apps.reports import find_reasons
 from tests.machines.cards.house import HOSTS, PROGRAM_FILES, House, draw_seed, house_of
 from tests.machines.cluster.test_worst_days import LONG_S, PIS
 from tests.machines.moves import test_interrupted_moves
@@ -27,6 +29,7 @@ from tests.machines.moves.test_interrupted_moves import _parts  # noqa: F401
 from tests.machines.moves.test_moving_in import old_machine
 from tests.machines.support import package_updates
 from tests.machines.support.fresh import card_of, fresh
+from tests.machines.support.plans import list_planned_changes
 from tests.machines.support.snapshots import differences, snapshot
 from tests.machines.support.versions import newer
 
@@ -37,6 +40,7 @@ MAY_BE_LOST = (
     r"/var/lib/picluster-(volumes|logs|history|rehearsals)(/.*)?",  # The daemons go on writing. The app's note is read.
     r".*/__pycache__(/.*)?",
 )
+FIRST_CHANGED = ("opt", "etc/picluster", "var/lib/picluster", "var/lib/picluster/stamps")
 
 
 class CutHouse(House):
@@ -94,16 +98,27 @@ class CutHouse(House):
         print(f"$ picluster {line}\n{''.join(said)}exit code {code}", flush=True)
         return code
 
-    def draw_moment(self, words, within_s):
-        """It comes within so many seconds after the command has said these words."""
+    def draw_moment(self, has_begun, within_s):
+        """It comes within so many seconds after `has_begun`, which gets the command's output, is first true."""
         delay_s = self.chance.uniform(0, within_s)
-        said_s = []
+        began_s = []
 
         def moment(said):
-            said_s.extend([time.monotonic()] if words in said and not said_s else [])
-            return bool(said_s) and time.monotonic() >= said_s[0] + delay_s
+            if not began_s and has_begun(said):
+                began_s.append(time.monotonic())
+            return bool(began_s) and time.monotonic() >= began_s[0] + delay_s
 
         return moment
+
+    def draw_moment_of_changes(self, within_s):
+        """It comes within so many seconds after the first change of a card."""
+
+        def read_times():
+            folders = [self.stage.pi(name).root / folder for name in self.world.powered for folder in FIRST_CHANGED]
+            return [folder.exists() and folder.stat().st_mtime_ns for folder in folders]
+
+        before = read_times()
+        return self.draw_moment(lambda _: read_times() != before, within_s)
 
     def cut_after_success(self):
         names = list(self.world.powered)
@@ -143,24 +158,22 @@ class CutHouse(House):
         """A Pi that was cut off before it had the new version stays behind until the command is repeated."""
         try:
             self.stage.settled("notes", nodes=PIS, most_s=30.0)
-        except AssertionError as error:
-            if "has missed an update" not in str(error):
+        except AssertionError:
+            if not any(find_reasons(self.stage, name, Code.OUTDATED) for name in HOSTS):
                 self.settle()
 
     def expect_nothing_to_do(self):
-        said = self.owner.asks("up --dry-run", 0)
-        assert "nothing to do" in said
-        assert not re.search(r"\d+ changes?", said)
+        assert list_planned_changes(self.stage) == []
 
 
 def first_up(house):
-    house.play(UP, house.draw_moment("applying", 35), states=[])
+    house.play(UP, house.draw_moment_of_changes(35), states=[])
 
 
 def edit(house):
     house.greeting += "!"
     house.choose(house.version)
-    house.play(UP, house.draw_moment("applying", 8))
+    house.play(UP, house.draw_moment_of_changes(8))
 
 
 def update_with_a_cut_when_the_image_is_there(house):
@@ -180,14 +193,16 @@ def update_with_a_cut_when_the_image_is_there(house):
 
 def update(house):
     house.publish(house.version + 1)
-    house.play(UP, house.draw_moment("applying", 12))
+    house.play(UP, house.draw_moment_of_changes(12))
 
 
 def update_that_is_undone(house):
     good = house.version
     house.publish(good + 100, "fails")
     house.version = good
-    house.play(UP, house.draw_moment("trying the new version", 6), code=1)
+    link = house.stage.pi(house.holder()).root / "var/lib/picluster/images/notes"
+    image = link.resolve()
+    house.play(UP, house.draw_moment(lambda _: link.resolve() != image, 6), code=1)
     house.choose(good)
     house.owner.asks(UP, 0)
 
@@ -198,14 +213,16 @@ def rollback(house):
     house.settle()
     before = house.expected
     house.version -= 1
-    house.play("services rollback notes --yes", house.draw_moment("rolls back to", 5), states=[(before, house.note)])
+    house.play(
+        "services rollback notes --yes", house.draw_moment(lambda said: "notes" in said, 5), states=[(before, house.note)]
+    )
     house.choose(house.version)
     house.owner.asks(UP, 0)
 
 
 def upgrade(house):
     newer(house.stage, "next")
-    house.play("upgrade --yes", house.draw_moment("applying", 30))
+    house.play("upgrade --yes", house.draw_moment_of_changes(30))
 
 
 def restore(house):
@@ -214,11 +231,15 @@ def restore(house):
     backup_id = re.search(r"\b[0-9a-f]{8}\b", house.owner.asks("backup notes --list", 0))[0]
     house.write("spoiled")
     house.note = saved
-    house.play(f"restore notes --yes --id {backup_id}", house.draw_moment("notes", 10), states=[(house.expected, "spoiled")])
+    house.play(
+        f"restore notes --yes --id {backup_id}",
+        house.draw_moment(lambda said: "notes" in said, 10),
+        states=[(house.expected, "spoiled")],
+    )
 
 
 def key_rotation(house):
-    house.play("key rotate --yes", house.draw_moment("", 10))
+    house.play("key rotate --yes", house.draw_moment(lambda _: True, 10))
 
 
 def new_node(house):
@@ -227,7 +248,7 @@ def new_node(house):
     house.boot(["pi4"])
     with (house.stage.desk / "home.secrets/known_hosts").open("a") as known_hosts:
         print("pi4 ssh-ed25519", house.stage.host_key("pi4"), file=known_hosts)
-    house.play(f"node add pi4 --address {address} --voter --yes", house.draw_moment("applying", 25))
+    house.play(f"node add pi4 --address {address} --voter --yes", house.draw_moment_of_changes(25))
 
 
 def system_update(house):
@@ -334,14 +355,15 @@ def test_cuts_in_a_move_and_an_export(stage):
         docker.up("me/diary")
         docker.run("docker exec diary-web-1 sh -c 'echo spring >/pages/index.html'")
         house.owner.asks("services add --from me@oldpi:diary --yes", 0)
-        move_with_cuts(house, docker, UP, house.draw_moment("copying the final changes", 12), "pis", ["spring"])
+        after_the_stop = house.draw_moment(lambda _: not docker.run("docker ps --quiet"), 12)
+        move_with_cuts(house, docker, UP, after_the_stop, "pis", ["spring"])
         house.owner.asks("exec diary sh -c 'echo summer >>/pages/index.html; sync /pages/index.html'", 0)
         stage.settled("diary-web")
         move_with_cuts(
             house,
             docker,
             "services export diary --to me@oldpi --yes",
-            house.draw_moment("stopping diary", 12),
+            house.draw_moment(lambda _: "pis" not in list_sides(stage, docker), 12),
             "docker",
             ["spring", "summer"],
         )

@@ -14,11 +14,14 @@ import time
 import pytest
 
 from picluster.agent.system.control import fetch_local_status
+from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.successors import predict_service_succession
+from tests.machines.apps.reports import find_reasons, read_findings
 from tests.machines.cards.damage import DAMAGES, fill_with_zeros
 from tests.machines.cards.house import HOSTS, draw_seed, house_of
 from tests.machines.cluster.test_worst_days import PIS
 from tests.machines.support.fresh import fresh
+from tests.machines.support.plans import list_planned_changes
 from tests.machines.support.snapshots import snapshot
 
 UP = "up --yes --no-rehearsal"
@@ -106,7 +109,7 @@ def play_round(house, kind, pattern, damage, chance):
         house.owner.asks("ps")
     house.owner.asks(UP, 0)
     house.settle()
-    assert "pi1, pi2, pi3: nothing to do" in house.owner.asks("up --dry-run", 0)
+    assert list_planned_changes(house.stage) == []
     is_generated = re.compile(r".*(\.pyc|/compiled-files|/cluster\.enc)").fullmatch
     assert [path for path in contents if not is_generated(path) and (root / path[1:]).read_bytes() != contents[path]] == []
     if house.holder() != name:
@@ -157,8 +160,9 @@ def test_an_app_leaves_a_damaged_card_unless_that_is_the_last_one(stage):
         house.boot(PIS)
         house.until_served()
         assert house.holder() == other
-        stage.until(lambda: "its image is damaged on its card" in house.owner.asks("ps"), "ps names the damage", 60.0)
-        assert "picluster up can repair it" in " ".join(house.owner.asks("doctor").split())
+        stage.until(lambda: find_reasons(stage, holder, Code.CARD_DAMAGED), "the damage is reported", 60.0)
+        findings = [finding for finding in read_findings(stage, "second node") if finding["verdict"] != "good"]
+        assert any(holder in finding["seen"] and "picluster up" in str(finding) for finding in findings), findings
         house.owner.asks(UP, 0)
         house.settle()
 
