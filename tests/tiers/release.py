@@ -17,6 +17,9 @@ from tests.tiers.journal import Journal
 from tests.tiers.shards import DIVIDED, divide, parse_shard
 from tests.tiers.stages import collect, git, make, run_stage
 
+CUTS = 32
+"""Faults of a mirror's writer: four rounds of all kinds. `make cuts` has more."""
+
 
 def stages(journal, commit, labs, stories=None):
     """Commands by name, the quick ones first. Those that get the journal are resumed test by test. `stories` is a file that
@@ -34,10 +37,9 @@ def stages(journal, commit, labs, stories=None):
         "test": make("test-all", *resumed),
         "bare": [".ci/bare", "nohup", "make", "demo", "test"],  # .ci/run has make test-all there
         "scenarios": make("scenarios", *divided, STACKS=labs + 1),
-        "machines": make("machines", *divided, "-m", "machine and not emulated and not alone", LABS=labs),
+        "machines": make("machines", *divided, "-m", "machine and not emulated and not alone", LABS=labs, CUTS=CUTS),
         "alone": make("test-all", *divided, "-m", "alone or (timed and not machine)", WORKERS=0),
         "emulated": make("emulated", *whole),
-        "cuts": make("cuts"),
         "household": make("household", seed, "--minutes=8"),
         "ordinary-days": make("ordinary-days", seed),
         "data-safety": make("data-safety", seed.removeprefix("--seed=")),
