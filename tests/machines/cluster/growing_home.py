@@ -16,6 +16,8 @@ from tests.machines.support.terminal import typed
 
 EXCEPTION = re.compile(r"Traceback|\b[A-Z]\w+(Error|Exception)\b|\[Errno ")
 COMMAND = re.compile(r"(?:: |\d\. |[Rr]un |[Ss]ee )picluster ([^\n]*?)(?=$|  |\. |\.$|, | and | when )", re.MULTILINE)
+DASHBOARD = r"\b\d+ of \d+ Pis"
+"""Shows that `watch` has heard the cluster."""
 PLACEHOLDER = re.compile(r"\b[A-Z]{3,}\b")
 COMMAND_S = 900.0
 PATIENCE_S = 240.0
@@ -56,7 +58,7 @@ class Owner:
         """Run each next step of a command that has succeeded, and the next steps of those."""
         for line in list_advice(said.partition("Next:")[2]):
             if line.startswith("watch"):
-                self.types(line, answers=[(r"Pis up", "q")], raw=True)
+                self.types(line, answers=[(DASHBOARD, "q")], raw=True)
             else:
                 self.follows(self.types(line))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from picluster.core.system.network.links import Links
@@ -39,13 +40,13 @@ def test_what_is_broken_is_found(stage: FreshStage) -> None:
         found = troubles(stage.picluster("doctor", "--json", code=2).text)
     assert "pi1 and pi3" in found["firewall"]["seen"]
     assert (found["firewall"]["node"], found["disk space"]["node"]) == ("pi2", "pi3")
-    assert "a machine with the MAC" in found["one machine for each address"]["seen"]
-    assert "epoch 1, but this inventory is at epoch 2" in found["epoch"]["seen"]
+    assert re.search(rf"(\w\w:){{5}}\w\w.*{WEB}", found["one machine for each address"]["seen"]), "the stranger's MAC"
+    assert re.findall(r"\b\d+\b", found["epoch"]["seen"]) == ["1", "2"]
 
     pi3 = stage.pi("pi3")
     pi3.run("systemctl", "stop", "picluster")
     pi3.run("rm", "-r", "/etc/picluster")
     with stage.unplugged("pi3"):
         alone = troubles(pi3.run("picluster", "doctor", "--json", check=False))
-    assert "its unit is inactive" in alone["agent"]["seen"]
-    assert "no interface on this machine has a link" in alone["mDNS"]["seen"]
+    assert "inactive" in alone["agent"]["seen"]
+    assert alone["mDNS"]["verdict"] == "warning"

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from tests.machines.support.drills import check_survived
+from tests.machines.cluster.reports import parse_json
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import FreshStage
 from tests.no_reboot import expect_apart
@@ -89,20 +89,30 @@ def answered(stage: FreshStage, *words: str) -> Any:
     return json.loads(said)
 
 
+def survive_drill(stage: FreshStage, *words: str, meanwhile: Callable[[], None] = nothing) -> Any:
+    """Run a drill, and return its result. Everything about it has to be right, except the length of its outage."""
+    code, said = finished(stage, "drill", *words, "--yes", "--json", meanwhile=meanwhile)
+    drill = parse_json(said)
+    assert drill["holder"] in drill["heirs"], said
+    assert None not in (drill["outage_ms"], drill["back_s"], drill["heard_s"]), said
+    assert "service" not in drill or drill["service"]["away_ms"] is not None, said
+    assert (drill["troubles"], code) == ([], 0 if drill["verdict"] == "met" else 1), said
+    return drill
+
+
 @founded("pi1", "pi2", "pi3", most_s=240.0)
 def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: FreshStage) -> None:
     before = answered(stage, "drill", "--dry-run")
+    cut = before["cut"]
     assert before["troubles"] == []
-    refused = stage.picluster("drill", answers=[(r"Type \S+ to crash it: ", "somebody else")])
-    assert "nothing was done" in refused.text
+    stage.picluster("drill", answers=[(rf"\b{cut}\b.*: $", "somebody else")])
+    assert answered(stage, "drill", "--history") == [], "another name is no confirmation"
     for name in stage.names:
         expect_apart(stage.pi(name))
-    code, said = finished(stage, "drill", "--yes")
-    check_survived(stage.desk, said, code)
-    for words in ("the first request without an answer", "the next answer", "is back", "a majority receives its heartbeats"):
-        assert words in said
-    [(holder, cut)] = re.findall(r"(\S+) holds web: taken from (\S+) \(silence\)", said)
-    assert (cut, holder in before["heirs"]) == (before["cut"], True)
+    drill = survive_drill(stage)
+    holder, times_ms = drill["holder"], drill["timeline_ms"]
+    assert (drill["cut"], drill["cause"], holder in before["heirs"]) == (cut, "silence", True)
+    assert times_ms["last_answer"] <= times_ms["first_unanswered"] < times_ms["next_answer"]
     [remembered] = answered(stage, "drill", "--history")
     assert (remembered["cut"], remembered["holder"]) == (cut, holder)
     check_events(stage, cut, holder)
@@ -113,24 +123,18 @@ def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: Fresh
 def test_the_holder_loses_its_power_by_the_device_that_the_inventory_names_and_gets_it_back(stage: FreshStage) -> None:
     plugs = Plugs(stage)
     before = answered(stage, "drill", "--dry-run")
-    assert (before["by"], before["troubles"]) == ("power", [])
-    code, said = finished(stage, "drill", "--yes", meanwhile=plugs.tend)
-    check_survived(stage.desk, said, code)
     cut = before["cut"]
+    assert (before["by"], before["troubles"]) == ("power", [])
+    times_ms = survive_drill(stage, meanwhile=plugs.tend)["timeline_ms"]
     assert plugs.orders == [(cut, "off"), (cut, "on")]
-    for words in (
-        "the outlet reports that it is off",
-        "the next answer",
-        "power again",
-        "a majority receives its heartbeats",
-    ):
-        assert words in said
+    assert times_ms["off"] < times_ms["on"]
+    assert times_ms["next_answer"] is not None
     # On a machine that is very busy the address may have moved once more since.
-    [remembered] = answered(stage, "drill", "--history")
-    assert (remembered["cut"], remembered["by"], remembered["holder"] in before["heirs"]) == (cut, "power", True), said
+    remembered = answered(stage, "drill", "--history")[-1]
+    assert (remembered["cut"], remembered["by"], remembered["holder"] in before["heirs"]) == (cut, "power", True)
     code, said = finished(stage, "power", "pi1,pi2", "off", "--yes", meanwhile=plugs.tend)
     assert (code, len(plugs.orders)) == (2, 2)
-    assert "there is no majority: " in said
+    assert re.search(r"pi1.*pi2.*pi3.*--force", said), "pi3 alone would be no majority"
 
 
 def check_events(stage: FreshStage, cut: str, holder: str) -> None:

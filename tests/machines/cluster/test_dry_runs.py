@@ -2,6 +2,7 @@
 
 from tests.cli.dry_runs import AFTER_A_LOSS, AFTER_AN_EDIT, ON_NEW_PIS, ON_RUNNING_PIS, read_files
 from tests.machines.apps.test_data_of_an_app import APP, COMPOSE, begin, kept
+from tests.machines.cluster.reports import list_reasons
 from tests.machines.cluster.test_worst_days import PIS
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import Images, serving
@@ -40,7 +41,7 @@ def lose_newest_copy(owner):
     [successor] = {"pi1", "pi2"} - {holder}
     stage.pi(successor).run("systemctl", "stop", "picluster-volumes")
     owner.writes("album", "summer")
-    stage.until(lambda: "one copy of its data" in owner.asks("ps"), "the copy is struck out", 60.0)
+    stage.until(lambda: ("one-copy",) in list_reasons(stage, "album"), "the copy is struck out", 60.0)
     stage.world.cut(holder)
     stage.pi(successor).run("systemctl", "start", "picluster-volumes")
     owner.until_status_names("services accept album")

@@ -14,7 +14,7 @@ import pytest
 from picluster.lab.booted.hardware import Hardware
 from picluster.lab.booted.root_system import System, ensure_root_system, repository_directory_of
 from picluster.lab.booted.stock_system import PASSWORD, Card
-from tests.machines.cluster.growing_home import PATIENCE_S, Client, Owner, list_advice
+from tests.machines.cluster.growing_home import DASHBOARD, PATIENCE_S, Client, Owner, list_advice
 from tests.machines.portable.test_first_cluster import boot_new_card, list_lines
 from tests.machines.services.test_slurm import SAVED_S, copied_at
 from tests.machines.support.dns_client import DNS
@@ -63,8 +63,8 @@ class Story:
         assert watch in list_advice(self.owner.changes(up))
         self.settle()
         holder = self.client.find_holder("web")
-        headline = rf"{holder} is down\. web moved to pi\d in \d"
-        self.owner.types(watch, answers=[("Pis up", lambda _: stage.world.cut(holder) or ""), (headline, "q")], raw=True)
+        headline = rf"{holder} [^\n]*\. web [^\n]* pi\d [a-z ]+\d"
+        self.owner.types(watch, answers=[(DASHBOARD, lambda _: stage.world.cut(holder) or ""), (headline, "q")], raw=True)
         self.client.check()
         self.owner.looks_into_a_fault()
         self.boot(holder)
@@ -130,7 +130,7 @@ class Story:
             self.boot(name)
             return ""
 
-        self.owner.changes(f"node replace {name} --yes --wait 10m", answers=[("Insert the new card", insert_card)])
+        self.owner.changes(f"node replace {name} --yes --wait 10m", answers=[(f"image flash {name}", insert_card)])
         self.client.apps["diary"] = "10.77.0.63"
 
     def remove_nodes(self, *names):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+from tests.machines.cluster.reports import ask_json
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import FreshStage, holding
 
@@ -29,4 +30,5 @@ def test_takeovers_outlive_a_power_cut_of_all_nodes(stage: FreshStage) -> None:
     told = [json.loads(line) for line in stage.picluster("events", "--json").text.splitlines() if line.startswith("{")]
     took = [one for one in told if (one["kind"], one["told_by"], one["reason"]) == ("took", first, "moved")]
     assert len(took) == 1, told
-    assert "there are no records before" in stage.picluster("availability", "--since", "2 weeks").text
+    [web] = ask_json(stage, "availability", "--since", "2 weeks")
+    assert web["unknown_s"] > 13 * 24 * 3_600, "the time before the first record does not count"

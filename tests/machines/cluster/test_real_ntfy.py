@@ -53,7 +53,7 @@ def test_ntfy_shows_the_message_as_it_was_written_and_checks_the_token(ntfy, tmp
             manage("user", "add", "--role=admin", "me")
             [token] = [word for word in manage("token", "add", "me") if word.startswith("tk_")]
             url = f"http://127.0.0.1:{port}/house"
-            assert send(Kind.NTFY, url).endswith("403. Check the token")
+            assert " 403" in send(Kind.NTFY, url)
             assert send(Kind.NTFY, url, token) == ""
             assert send(Kind.NTFY, url.replace("//", "//me:word@")) == ""
             shown = [(said["title"], said["message"], said["priority"]) for said in published()["messages"]]

@@ -16,6 +16,8 @@ from tests.machines.support.stage import WEB, MachineStage, machines
 MOST_EXPOSED = 2.5
 FAST = ("WatchdogSec=1s",)
 ONCE = ("Restart=no",)
+NOT_COVERED = "warning not-covered"
+"""The event of an agent that lacks a protection, such as real-time priority or locked memory."""
 
 
 def the_unit_boots_to_ready(stage: MachineStage) -> None:
@@ -43,7 +45,7 @@ def the_unit_as_it_is_confines_the_agent(stage: MachineStage) -> None:
     assert pi.run("stat", "--format=%U", f"/proc/{pid}") == "picluster"
     assert capabilities(stage, name, pid) == {"CapPrm": 0x3000, "CapEff": 0x3000, "CapBnd": 0x3000}
     said = pi.run("journalctl", "--unit=picluster", f"_PID={pid}")
-    assert ("real-time priority was denied" in said) is could_not_raise
+    assert ("SCHED_RR" not in pi.run("chrt", "--pid", pid), NOT_COVERED in said) == (could_not_raise,) * 2, said
     exposed = pi.run("systemd-analyze", "security", "--no-pager", "picluster").splitlines()[-1]
     assert float(re.findall(r"service: ([\d.]+)", exposed)[0]) <= MOST_EXPOSED, exposed
 
@@ -62,7 +64,7 @@ def the_agent_is_urgent(stage: MachineStage) -> None:
     assert "SCHED_OTHER" not in policies
     locked = re.findall(r"VmLck:\s+(\d+) kB", stage.pi(name).host_path_of(f"/proc/{pid}/status").read_text())
     assert int(locked[0]) > 1_000
-    assert "refused" not in stage.pi(name).run("journalctl", "--unit=picluster", f"_PID={pid}")
+    assert NOT_COVERED not in stage.pi(name).run("journalctl", "--unit=picluster", f"_PID={pid}")
 
 
 def a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays(stage: MachineStage) -> None:
@@ -139,7 +141,7 @@ def while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) -> None
     held = stage.awaited_holder()
 
     def clean_up() -> None:
-        with pytest.raises(LabError, match="another agent is using"):
+        with pytest.raises(LabError, match="/run/picluster"):
             stage.pi(held).run("picluster", "agent", "--clean-up")
 
     stage.play("somebody cleans up on the holder", clean_up, moves=False)

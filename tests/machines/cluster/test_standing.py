@@ -51,6 +51,18 @@ def answer(*words: str) -> dict[str, Any]:
     return found
 
 
+def refusal(*words: str) -> str:
+    done = lab(*words)
+    assert done.returncode == 2, done.stdout + done.stderr
+    return done.stderr
+
+
+def take_down(marks: tuple[str, ...]) -> None:
+    assert lab("down").returncode == 0
+    assert not RUN_DIR.exists()
+    assert not groups(marks)
+
+
 def states() -> dict[str, str]:
     return {pi["name"]: pi["state"] or pi["power"] for pi in answer("status")["pis"]}
 
@@ -79,7 +91,7 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     marks = marks_of_the_lab()
     held = up["answering"]
     assert sorted(pi["name"] for pi in up["pis"]) == ["pi1", "pi2", "pi3"]
-    assert "a lab is already running" in lab("up").stderr
+    assert "picluster lab down" in refusal("up")
     assert lab("shell", held, "cat", "/etc/hostname").stdout == f"{held}\n"
     assert lab("shell", held, "systemctl", "is-active", "picluster").stdout == "active\n"
 
@@ -92,7 +104,7 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     assert outcome["held"] == held
     assert outcome["then"] not in ("", held)
     assert outcome["double_ms"] == 0
-    assert "has no power. Run: picluster lab plug" in lab("cut", held).stderr
+    assert f"picluster lab plug {held}" in refusal("cut", held)
     assert states()[held] == "off"
     assert answer("plug", held)["double_ms"] == 0
     until(lambda: states()[held] in HEALTHY_STATES, f"{held} is back")
@@ -106,13 +118,11 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     assert set(states().values()) == {"off"}
     assert answer("plug", "--all")["double_ms"] == 0
     until(lambda: set(states().values()) <= HEALTHY_STATES, "all are back")
-    assert "there is no 'pi9'" in lab("cut", "pi9").stderr
+    assert "pi9" in refusal("cut", "pi9")
 
-    assert lab("down").stdout == "the lab has been removed\n"
-    assert lab("down").stdout == "no lab is running\n"
-    assert "no lab is running. Run: picluster lab up" in lab("status").stderr
-    assert not RUN_DIR.exists()
-    assert not groups(marks)
+    take_down(marks)
+    assert lab("down").returncode == 0
+    assert "picluster lab up" in refusal("status")
 
 
 @pytest.mark.usefixtures("standing")
@@ -133,9 +143,8 @@ def test_a_lab_whose_caretaker_is_killed_takes_everything_with_it() -> None:
     os.kill(pid, signal.SIGKILL)
     until(lambda: not running(marks), "all that ran in the lab is gone")
     until(lambda: backing_file(card) != file, "the card's space is free again")
-    assert "Run: picluster lab down" in lab("status").stderr
-    assert lab("down").stdout == "the lab has been removed\n"
-    assert not groups(marks)
+    assert "picluster lab down" in refusal("status")
+    take_down(marks)
 
 
 @pytest.mark.usefixtures("standing")
@@ -151,12 +160,11 @@ def test_a_lab_of_fresh_cards_and_the_way_into_its_network(tmp_path: Path) -> No
     answer("flash", "pi1")
     assert host_key_of("10.77.0.11") != key
     assert states() == dict.fromkeys(("pi1", "pi2", "pi3"), "fresh")
-    assert "Specify the secrets folder" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
+    assert f"{tmp_path}/hosts/pi1" in refusal("flash", "pi1", "--secrets", str(tmp_path))
     assert lab("run", "--", "picluster", "--version").returncode == 0
     check_plugs(tmp_path / "home.toml")
     assert answer("cut", "pi2")["lost"] == 0, "an address that nobody has is not watched"
-    assert lab("down").stdout == "the lab has been removed\n"
-    assert not groups(marks)
+    take_down(marks)
 
 
 @pytest.mark.rare
@@ -168,16 +176,15 @@ def test_a_small_pi_whose_card_pauses_and_whose_switch_goes_off() -> None:
     marks = marks_of_the_lab()
     assert "921600 kB" in lab("shell", "pi1", "grep", "MemTotal", "/proc/meminfo").stdout
     assert answer("stall", "pi1", "1.5")["stall_s"] == 1.5
-    assert "s, not -1 s" in lab("stall", "pi1", "-1").stderr
-    assert "there is no 'pi9'" in lab("switch", "off", "pi9").stderr
+    assert "-1 s" in refusal("stall", "pi1", "-1")
+    assert "pi9" in refusal("switch", "off", "pi9")
     assert answer("switch", "off")["without_link"] == ["pi1", "pi2", "pi3"]
     assert not answer("status")["answering"]
-    assert "is off for pi1, pi3" in lab("switch", "on", "pi2").stdout
-    assert lab("switch", "on").stdout == "all switch ports are on\n"
+    assert answer("switch", "on", "pi2")["without_link"] == ["pi1", "pi3"]
+    assert answer("switch", "on")["without_link"] == []
     until(lambda: answer("status")["answering"], "the address is back")
     answer("stall", "pi1", "30")
-    assert lab("down").stdout == "the lab has been removed\n"
-    assert not groups(marks)
+    take_down(marks)
 
 
 def check_plugs(inventory: Path) -> None:
@@ -190,8 +197,8 @@ def check_plugs(inventory: Path) -> None:
     power = ("run", "--", "picluster", "power", "pi1")
     more = ("--inventory", str(inventory))
     assert lab("status", "pi1").stdout == "on\n"
-    off = lab(*power, "off", "--force", "--yes", *more)
-    assert (off.returncode, off.stdout) == (0, "✓ pi1  is off  via the command picluster lab cut pi1\n")
+    off = lab(*power, "off", "--force", "--yes", "--json", *more)
+    assert (off.returncode, json.loads(off.stdout)["pi1"]["changed"]) == (0, True)
     assert (states()["pi1"], lab("status", "pi1").stdout) == ("off", "off\n")
     assert lab(*power, "on", *more).returncode == 0
     until(lambda: states()["pi1"] == "fresh", "it boots")
@@ -236,7 +243,7 @@ def test_without_root_it_says_so() -> None:
     own = os.geteuid()
     os.seteuid(own or 65_534)
     try:
-        with pytest.raises(LabError, match="booting Pis requires root"):
+        with pytest.raises(LabError, match=r"\broot\b"):
             bring_up(3, print)
     finally:
         os.seteuid(own)

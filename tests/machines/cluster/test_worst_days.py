@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.machines.cluster.reports import ask_json, check_nothing_to_do, parse_json
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, YES, card_of, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
@@ -17,6 +18,7 @@ from tests.machines.support.image_server import PORT, Images, serving
 PIS, NAS, ALBUM = ("pi1", "pi2", "pi3"), "pi4", "10.77.0.61"
 OLD, NEW = "10.77.0.", "10.78.0."
 LONG_S = 420.0
+BACKUP_ID = r"\b[0-9a-f]{8}\b"
 STACK = """
 [apps.album]
 compose = "album/compose.yml"
@@ -149,18 +151,20 @@ def two_pis_die(owner):
     owner.writes("diary", "february", "pi1", "pi3")
     world.cut("pi1")
     owner.stage.pi("pi2").run("systemctl", "stop", "ssh.socket", "ssh", check=False)
-    assert "pi2 is still up: pi3 can hear its heartbeats" in owner.asks("recover --yes", 2)
+    assert re.search(r"\bpi2 .*: pi3 ", owner.asks("recover --yes", 2)), "pi3 still hears pi2"
     world.cut("pi2")
     owner.until_status_names("recover")
     before = inventory.read_text()
     said = owner.asks("recover --dry-run", 0)
-    assert "diary: it continues with the copy on pi3 from" in said
-    assert "album: it is restored on pi3 using the backup from" in said
+    assert re.search(rf"diary: (?!.*{BACKUP_ID}).*\bpi3\b", said), "from its replica"
+    assert re.search(rf"album: .*\bpi3\b.*{BACKUP_ID}", said)
     assert inventory.read_text() == before
-    assert "✓ pi3 is serving alone" in owner.types("recover")
+    assert "✓ pi3" in owner.types("recover")
     assert (owner.note("diary"), owner.note("album")) == ("february", "photos")
     owner.writes("diary", "march")
-    assert "There is nothing to recover" in owner.types("recover")
+    recovered = inventory.read_text()
+    assert "[y/N]" not in owner.types("recover"), "a second run has no plan"
+    assert (inventory.read_text(), owner.note("diary")) == (recovered, "march")
 
 
 def the_dead_return(owner):
@@ -205,14 +209,12 @@ def the_newest_copy_dies(owner):
     world.wait_for_ssh("pi1")
     owner.until_status_names("recover")
     said = owner.types("recover")
-    assert re.search(
-        r"diary: it continues with the older copy on pi1 from .* ago.*\s+not used: the backup from .* ago", said
-    )
+    assert re.search(rf"diary: .*\bpi1\b.*\n.*{BACKUP_ID}", said), "the plan names the older copy, and the unused backup"
     owner.until_served(diary="april", album="photos")
 
     assert "picluster node replace pi3" in owner.read
     with owner.stage.begun("node", "replace", "pi3", "--yes", "--wait", "5m") as replacing:
-        assert owner.stage.says(replacing, "Insert the new card into pi3")
+        assert owner.stage.says(replacing, "image flash pi3")
         world.flash("pi3", card_of(owner.stage, "pi3"))
         world.plug("pi3")
         said = replacing.communicate(timeout=LONG_S)[0]
@@ -225,13 +227,13 @@ def the_newest_copy_dies(owner):
 
 def from_paper(owner, sheet, place, code):
     owner.read = sheet
-    line = re.search(r"both words:\s+(\S+ \S+)", sheet)[1]
-    return owner.types(f"recover --from {place}", code, [("both words: $", line)])
+    line = re.search(r"(?m)^    (\S+ \S+)$", sheet)[1]
+    return owner.types(f"recover --from {place}", code, [(r"\w: $", line)])
 
 
 def the_laptop_is_lost(owner, sheet):
     from_paper(owner, sheet, owner.world.address("pi3"), 0)
-    assert "nothing to do" in owner.asks("up --yes", 0)
+    check_nothing_to_do(owner.stage, most_s=LONG_S)
 
 
 def everything_is_lost(owner, sheet, images):
@@ -240,15 +242,25 @@ def everything_is_lost(owner, sheet, images):
     shutil.rmtree(f"{owner.stage.environment['XDG_CACHE_HOME']}/picluster/containers")
     images.blobs.clear()
     images.add("1", "second")
-    assert "No Pis are responding" in from_paper(owner, sheet, f"sftp:pi@{owner.world.address(NAS)}:/home/pi/backup", 1)
+    from_paper(owner, sheet, f"sftp:pi@{owner.world.address(NAS)}:/home/pi/backup", 1)
     for name in PIS:
         owner.flashes(name)
-    assert "album cannot run: its image is not available" in owner.types("recover", 1)
+    assert "✗ album" in owner.types("recover", 1)
     assert owner.note("diary") == "january"
     owner.types("services update")
     owner.types("up")
     owner.until_served(album="photos")
     owner.until_successors_are_ready()
+
+
+def list_condition_kinds(stage):
+    return [condition["kind"] for condition in ask_json(stage, "status", code=None)["conditions"]]
+
+
+def check_up_refuses_the_old_replica(owner):
+    refusals = parse_json(owner.asks("up --yes --json", 2))["plan"]["refusals"]
+    [refusal] = [one for one in refusals if (one["code"], one["subject"]) == ("majority-lost", "diary")]
+    assert "pi1" in refusal["reason"]
 
 
 def the_router_is_new(owner):
@@ -260,9 +272,9 @@ def the_router_is_new(owner):
         )
     with stage.world.controller.enter():
         subprocess.run(["ip", "address", "add", f"{NEW}4/24", "dev", "eth0"], check=True)
-    assert "lies outside" in owner.asks("recover", 1), "the Pis are found at their new addresses, but serve nobody"
+    assert f"{NEW}0/24" in owner.asks("recover", 1), "the Pis are found at their new addresses, but serve nobody"
     inventory.write_text(re.sub(rf"{re.escape(OLD)}(1[123])\b", rf"{NEW}\1", inventory.read_text()))
-    stage.until(lambda: "lies outside" in owner.asks("status"), "status tells of the old addresses", 60.0)
+    stage.until(lambda: "address-outside" in list_condition_kinds(stage), "status tells of the old addresses", 60.0)
     assert stage.picluster("status", code=None).code != 0
     inventory.write_text(inventory.read_text().replace(OLD, NEW))
     owner.types("up")
@@ -311,10 +323,10 @@ def test_two_new_cards_do_not_start_an_app_on_the_old_replica_of_the_third_pi(st
             stage.world.flash(name, card_of(stage, name))
             stage.world.plug(name)
             stage.world.wait_for_ssh(name)
-        assert "a backup may be newer than its replica on pi1" in owner.asks("up --yes", 2)
+        check_up_refuses_the_old_replica(owner)
         stage.world.plug("pi1")
         stage.world.wait_for_ssh("pi1")
-        assert "a backup may be newer than its replica on pi1" in owner.asks("up --yes", 2)
+        check_up_refuses_the_old_replica(owner)
         owner.types("recover")
         owner.until_served(diary="march", album="photos")
         owner.asks("up --yes", 0)
