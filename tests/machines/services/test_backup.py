@@ -1,8 +1,8 @@
 """Spoilt data comes back from another Pi: backed up, restored, rehearsed, and backed up by whoever runs the service."""
 
-import json
 import time
 
+from tests.machines.cluster.reports import ask_json, find_successor, parse_json
 from tests.machines.support.fresh import fresh, new, put_cards_in
 
 STACK = """
@@ -59,21 +59,20 @@ def test_lost_data_comes_back_from_another_node(stage):
     assert runs_on(stage) == node
 
     # A second copy passes its check beside the first one, on the same port, and leaves nothing.
-    told = stage.picluster("rehearse", "pages", most_s=120.0).text
-    assert "passed its health check" in told
+    assert "✓ pages" in stage.picluster("rehearse", "pages", most_s=120.0).text
     assert "picluster-rehearsal" not in shell("cat /proc/mounts; ls /run /run/systemd/system; systemctl list-units --all")
 
     # Whoever takes the service over goes on with its versions.
-    stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "there is a copy", 60.0)
+    stage.until(lambda: find_successor(stage, "pages"), "there is a copy", 60.0)
     stage.world.cut(node)
     stage.until(lambda: runs_on(stage) not in ("", node), "it runs on the other node", 60.0)
     assert "✓ pages" in stage.picluster("backup", "pages", code=None, most_s=120.0).text
-    [pages] = as_json(stage.picluster("backup", "--list", "--json", code=None, most_s=120.0), "{")["services"]
+    [pages] = ask_json(stage, "backup", "--list", code=None, most_s=120.0)["services"]
     assert pages["node"] != node
     assert [version["before_restore"] for version in pages["versions"]] == [False, True, False]
 
     # A start that an unfinished restore blocks is no crash, and names its fix.
-    node, status = pages["node"], as_json(stage.picluster("status", "--json", code=None), "{")
+    node, status = pages["node"], ask_json(stage, "status", code=None)
     assert max(address["last_move"]["start_ms"] for address in status["cluster"]["addresses"]) > 0
     shell("touch /srv/pages/.picluster-restoring && systemctl stop pages")
     stage.until(lambda: ("restore-unfinished", "picluster restore pages") in fixes(stage), "the cause is shown", 60.0)
@@ -82,17 +81,12 @@ def test_lost_data_comes_back_from_another_node(stage):
 
 
 def fixes(stage):
-    conditions = as_json(stage.picluster("status", "--json", code=None), "{")["conditions"]
+    conditions = ask_json(stage, "status", code=None)["conditions"]
     print(*(found["text"] for found in conditions), sep="\n")
     return [(reason["code"], found["command"]) for found in conditions for reason in found["reasons"]]
 
 
-def as_json(said, beginning):
-    """What follows other lines."""
-    return json.loads(said.text[said.text.index(beginning) :])
-
-
 def runs_on(stage):
     said = stage.picluster("services", "--json", code=None)
-    services = as_json(said, "[") if "[" in said.text else []
+    services = parse_json(said.text) if "[" in said.text else []
     return "".join(services[0]["runs_on"]) if services else ""

@@ -8,6 +8,7 @@ import pytest
 from picluster.core.model.containers import service_of_unit
 from picluster.services.logs.places import log_path
 from tests.household import images
+from tests.machines.cluster.reports import ask_json, find_successor
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving
@@ -124,7 +125,7 @@ def test_an_app_with_a_database_starts_in_order_and_survives_a_pulled_plug(stage
     for name, text in (("compose.yml", COMPOSE), ("app.py", APP), (".env", "DB_PASSWORD='open-$esame'\n")):
         (stage.desk / name).write_text(text)
     answers = (f"--set={answer}" for answer in ("name=notes", f"address={WEB}", "node=pi2"))
-    assert "Not carried over" not in stage.picluster("services", "import", "compose.yml", "--yes", *answers).text
+    assert ask_json(stage, "services", "import", "compose.yml", "--yes", *answers)["left"] == []
     inventory = stage.desk / "home.toml"
     assert "esame" not in inventory.read_text()
     copied = 'nodes = ["pi2", "pi1"]\nkeep = "4 s"\nsize_mb = 400'
@@ -140,7 +141,7 @@ def test_an_app_with_a_database_starts_in_order_and_survives_a_pulled_plug(stage
     holder, other = stage.pi(first), stage.pi(second)
     holder.run("touch", "/srv/notes-db/after-the-note")
     stage.until(lambda: run_in_newest_copy(other, "notes-db", "ls after-the-note"), "the note is copied", 120.0)
-    stage.until(lambda: f"{second} takes over" in stage.picluster("services", code=None).text, "there is a copy", 60.0)
+    stage.until(lambda: find_successor(stage, "notes-app") == second, "there is a copy", 60.0)
     stage.world.cut(first)
     stage.until(lambda: notes(stage), f"the app answers on {second}", 180.0)
     assert notes(stage) == [["migrate", "serve", "milk", "migrate", "serve"], 1]

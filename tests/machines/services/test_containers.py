@@ -3,8 +3,10 @@
 import urllib.request
 
 from picluster.lab.booted.machines import CONTROLLER
+from tests.machines.cluster.reports import ask_json, find_successor, list_reasons
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, USER, Images, serving
+from tests.machines.support.plans import list_planned_changes
 
 SERVICES = f"""
 [volumes.notes]
@@ -36,12 +38,11 @@ def starts(stage):
 
 
 def broken_update(stage, images):
-    """What `up` says of a version that rewrites the data, and fails."""
+    """Install a version that rewrites the data, and fails. `up` shows its log."""
     images.add("1", "second", BROKEN)
     stage.picluster("services", "update")
     said = stage.picluster("up", "--yes", "--only", "services", code=1, most_s=120.0).text
     assert "| the migration went wrong" in said
-    return said
 
 
 def images_on(stage, name):
@@ -60,28 +61,30 @@ def test_a_container_comes_with_its_data_and_goes(stage):
     with serving(images, stage.world.machine(CONTROLLER)):
         stage.picluster("up", "--yes", most_s=200.0)
         assert starts(stage) == 1, "it answers when `up` ends"
-        assert "no failover: its data is only on pi2" in stage.picluster("services").text
+        assert ask_json(stage, "services")[0]["takeover"]["successor"] is None
+        assert ("data-only-on", "pi2") in list_reasons(stage, "notes")
         assert stage.pi("pi2").host_path_of("/srv/notes/starts").stat().st_uid == USER
         assert "a new start" in stage.picluster("services", "logs", "notes").text
 
         # A second copy runs with restored data, in a network of its own.
         assert "✓ notes" in stage.picluster("backup", most_s=120.0).text
-        assert "passed its health check" in stage.picluster("rehearse", "notes", most_s=120.0).text
+        assert "✓ notes" in stage.picluster("rehearse", "notes", most_s=120.0).text
         assert len(stage.pi("pi2").run("podman", "ps", "--all", "--quiet").split()) == 1
         assert starts(stage) == 1
 
         # A tag that names another image changes nothing until somebody wants it.
         [first] = images_on(stage, "pi2")
         images.add("1", "second")
-        assert "nothing to do" in stage.picluster("up", "--dry-run").text
+        assert list_planned_changes(stage) == []
         assert images_on(stage, "pi2") == {first}
-        assert "has a new version" in stage.picluster("services", "update").text
+        digests = ask_json(stage, "services", "update")["notes"]
+        assert digests["before"] not in (None, digests["latest"])
         stage.picluster("up", "--yes", "--only", "services", most_s=120.0)
         assert starts(stage) == 2, "the new version answers, with the old data"
         [second] = images_on(stage, "pi2") - {first}
 
         # A broken version is undone with the data; the version before the last update is still there.
-        assert "notes was rolled back on pi2" in broken_update(stage, images)
+        broken_update(stage, images)
         assert (starts(stage), images_on(stage, "pi2")) == (3, {first, second})
         assert "/srv/notes/starts" in stage.picluster("services", "rollback", "notes", "--yes", most_s=120.0).text
         assert starts(stage) == 2, "one start before the update, and one now"
@@ -92,9 +95,9 @@ def test_a_container_comes_with_its_data_and_goes(stage):
         inventory.write_text(inventory.read_text().replace('nodes = ["pi2"]', copied))
         stage.picluster("up", "--yes", most_s=200.0)
         stage.until(lambda: starts(stage) == 3, "it has restarted with a copied volume", 60.0)
-        assert "failed in its rehearsal" in broken_update(stage, images)
-        assert starts(stage) == 3, "it has not even restarted"
-    stage.until(lambda: "pi1 takes over" in stage.picluster("services", code=None).text, "there is a copy", 60.0)
+        broken_update(stage, images)
+        assert starts(stage) == 3, "its rehearsal has failed, so it has not even restarted"
+    stage.until(lambda: find_successor(stage, "notes") == "pi1", "there is a copy", 60.0)
     for target, count in (("pi1", 4), ("pi2", 5)):
         stage.picluster("move", "web", "--to", target)
         stage.until(lambda count=count: starts(stage) == count, f"it runs on {target} with all of its data", 60.0)

@@ -1,5 +1,6 @@
 """The names of the house go on answering: dnsmasq on every Pi, asked all the time, while a plug is pulled."""
 
+import re
 import subprocess
 import time
 from contextlib import contextmanager
@@ -8,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.lab.booted.machines import CONTROLLER
+from tests.machines.cluster.reports import ask_json
 from tests.machines.cluster.test_doctor import troubles
 from tests.machines.support.dns_client import DNS, EVERY_S, RESOLVER_MS, Asker, holding, knows
 from tests.machines.support.fresh import card_of, fresh, new, put_cards_in
@@ -76,6 +78,10 @@ def router(network):
         process.wait()
 
 
+def diagnose(stage):
+    return {finding["check"]: finding for finding in ask_json(stage, "doctor", code=None)["findings"]}
+
+
 @fresh(3, powered=False, most_s=200.0)
 def test_the_doctor_finds_who_else_is_asked(stage):
     new(stage)
@@ -85,12 +91,12 @@ def test_the_doctor_finds_who_else_is_asked(stage):
     stage.picluster("services", "add", "dns", "--yes", "--set", f"address={DNS}")
     stage.picluster("up", "--yes")
     network, pi = stage.world.machine(CONTROLLER), stage.pi("pi1")
-    assert "no device has queried" in stage.picluster("doctor", code=None).text
+    assert diagnose(stage)["DNS devices"]["mend"], "without a device, it has advice"
     stage.until(lambda: holding(stage), "somebody has the address")
     assert knows(network, "dns.lan")
-    said = stage.picluster("doctor", "--all", code=None).text
-    assert f"{DNS} serves 1 device" in said
-    assert "no other IPv6 DNS server was announced" in said
+    found = diagnose(stage)
+    assert (found["DNS devices"]["mend"], found["DNS by IPv6"]["verdict"]) == ("", "good")
+    assert re.findall(r"\d[\d.]*", found["DNS devices"]["seen"]) == [DNS, "1"], "the Pis do not count as devices"
     pi.run("nmcli", "connection", "modify", "Wired connection 1", "ipv6.method", "auto")
     stage.pi("pi2").run("sh", "-c", f"echo nameserver {DNS} >/etc/resolv.conf")
     with router(network):
@@ -99,5 +105,5 @@ def test_the_doctor_finds_who_else_is_asked(stage):
             lambda: "fe80" in pi.run("nmcli", "--fields", "IP6.DNS", "device", "show", "eth0"), "an advertisement came"
         )
         found = troubles(stage.picluster("doctor", "--json", code=None).text)
-    assert "your router announces itself as an IPv6 DNS server (fe80::" in found["DNS by IPv6"]["seen"]
+    assert "fe80::" in found["DNS by IPv6"]["seen"]
     assert found["DNS of the nodes"]["node"] == "pi2"

@@ -81,7 +81,7 @@ def taken_after_ms(stage):
 
 def last_outage_ms(stage, holder):
     log = stage.pi(holder).run("journalctl", "--unit=picluster", "--output=cat")
-    return float(re.findall(r"web .* taken from \w+ \(silence\), ([\d.]+) ms after it was last heard", log)[-1])
+    return float(re.findall(r"took address=web node=\w+ reason=silence took_ms=([\d.]+)", log)[-1])
 
 
 @pytest.mark.timed
@@ -134,7 +134,7 @@ def test_up_brings_all_that_it_takes(stage):
     fenced = inventory.read_text().replace("[addresses.web]\n", "[addresses.web]\nfence = true\n")
     inventory.write_text(fenced + SERVICE + plugs)
     said = stage.picluster("up", "--yes", "--diff", most_s=180.0).text
-    assert "can power off pi2 and pi3, and gets the passwords for their plugs" in said
+    assert "/etc/picluster/plugs.json" in said, "the plan names the file with the passwords"
     assert "sesame" not in said
     stage.world.set_client_running(going=True)
     held = holding(stage)

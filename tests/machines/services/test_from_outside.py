@@ -1,7 +1,7 @@
 """A phone beyond the home's router opens a site with a public certificate through the VPN, while a Pi loses its power."""
 
 import http.client
-import json
+import re
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -13,6 +13,7 @@ import dns.query
 import pytest
 
 from picluster.sites.vpn.devices import read_wireguard_setting
+from tests.machines.cluster.reports import ask_json
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, phone_beyond, tunnel
 from tests.sites.public import DOMAIN, TOKEN, authority
@@ -61,8 +62,7 @@ def opened(phone, configuration, root):
 
 
 def holders(stage):
-    said = stage.picluster("status", "--json", code=None).text
-    status, _ = json.JSONDecoder().raw_decode(said, said.index("{"))
+    status = ask_json(stage, "status", code=None)
     return {address["name"]: address["holder"] for address in status["cluster"]["addresses"]}
 
 
@@ -107,10 +107,11 @@ def test_a_phone_outside_opens_a_site_whichever_pi_dies(stage):
     with authority(stage.desk, SWITCH, LIFETIME_S) as ca:
         set_up(stage, ca)
         finished(stage, "up", "--yes")
-        assert "renewed by the Pis" in stage.picluster("certificates").text, "up has waited for it"
+        [certificate] = [one for one in ask_json(stage, "certificates")["certificates"] if one["site"] == SITE]
+        assert (certificate["problem"], certificate["own"], ca.issued > 0) == ("", False, True), "up has waited for it"
         finished(stage, "vpn", "add", "phone", "--yes", "--to", "phone.conf")
         first = holders(stage)["web"]
-        assert "requesting a certificate" in journal(stage, first)
+        assert DOMAIN in journal(stage, first)
         assert TOKEN not in journal(stage, first)
         for address, holder in holders(stage).items():
             if holder != first:
@@ -141,5 +142,7 @@ def test_a_phone_outside_opens_a_site_whichever_pi_dies(stage):
             stage.until(lambda: ca.issued > issued and opens() and seen[-1][1] != serial, "it is renewed", LIFETIME_S)
             assert {f"{visit[0]}/32" for visit in seen if visit} == {read_wireguard_setting(configuration, "Address")}
 
-            assert "phone can still connect to any Pi" in finished(stage, "vpn", "remove", "phone", "--yes", code=1)
+            said = finished(stage, "vpn", "remove", "phone", "--yes", code=1)
+            assert "✓ phone" not in said, "the Pi that is off still has its key"
+            assert re.search(r"(?m)^phone .*picluster up", said), said
             assert not opens()

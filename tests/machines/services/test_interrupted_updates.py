@@ -1,9 +1,9 @@
 """Whatever interrupts an update, each node starts the version that belongs to the data."""
 
-import json
 import signal
 import urllib.request
 
+from tests.machines.cluster.reports import ask_json, find_successor
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
 
@@ -67,15 +67,10 @@ def publish(images, version):
 
 def settled(stage):
     """The node on which it runs, and the one that would take over."""
-    found = []
-
-    def look():
-        said = stage.picluster("services", "--json", code=None).text
-        found[:] = json.loads(said[said.index("[") :])[-1:] if "[" in said else []
-        return found and found[0]["if_it_died"].endswith("takes over")
-
-    stage.until(look, "another node could take over", 90.0)
-    return found[0]["runs_on"][0], found[0]["if_it_died"].split()[0]
+    stage.until(lambda: find_successor(stage, "indexer"), "another node could take over", 90.0)
+    [indexer] = ask_json(stage, "ps", "indexer", code=None)
+    [successor] = {"pi1", "pi2"} - {*indexer["runs_on"]}
+    return indexer["runs_on"][0], successor
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
@@ -117,7 +112,7 @@ def test_ctrl_c_a_power_cut_and_a_rollback_leave_no_mixture(stage):
         assert settled(stage) == (first, second)
 
         # The node of the interrupted trial has the new files, and has not started the service since.
-        assert "✓ notes updated" in stage.picluster(*UP, most_s=200.0).text
+        assert "✓ notes" in stage.picluster(*UP, most_s=200.0).text
         assert page(stage) == "3 on 2"
         stage.picluster("move", "web", "--to", second, most_s=120.0)
         assert page(stage) == "3 on 3"

@@ -14,9 +14,9 @@ from functools import partial
 import pytest
 
 from picluster.lab.booted.machines import CONTROLLER
-from tests.machines.cluster.test_drill import Plugs, finished
+from tests.machines.cluster.reports import ask_json, find_successor
+from tests.machines.cluster.test_drill import Plugs, finished, survive_drill
 from tests.machines.support.copies import run_in_newest_copy
-from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
 
@@ -55,12 +55,13 @@ def until_movable(stage, *names):
     deadline = time.monotonic() + 90
     while True:
         stage.world.handle_shutdowns()
-        told = json.loads(stage.picluster("services", "--json", code=None).text)
-        services = {one["service"]: one for one in told}
-        service = next((services[name] for name in names if not services[name]["if_it_died"].endswith("takes over")), None)
-        if service is None:
+        waiting = next((name for name in names if not find_successor(stage, name)), None)
+        if waiting is None:
             return
-        assert time.monotonic() < deadline, "\n".join([json.dumps(service), *journals(stage, service)])
+        if time.monotonic() > deadline:
+            [service] = ask_json(stage, "ps", waiting, code=None)
+            raise AssertionError("\n".join([json.dumps(service), *journals(stage, service)]))
+        time.sleep(0.2)
 
 
 def journals(stage, service):
@@ -106,16 +107,16 @@ def test_containers_get_what_their_recipes_say(stage):
     assert shown(stage, names, 8053, "/run/secrets/pihole-password") == password
     assert "host-record=pi2.lan,pi2,10.77.0.12\n" in shown(stage, names, 8053, "/etc/dnsmasq.d/picluster-nodes.conf")
     assert "@ipv4 accept" in stage.pi("pi1").run("nft", "list", "table", "inet", "dns_clients")
-    logs = [partial(stage.pi(name).run, "journalctl", "--unit=pihole-sync") for name in stage.names]
-    stage.until(lambda: any("not in step" in log() for log in logs), "the sync finds that the stand-in has no API", 40.0)
+    logs = [partial(stage.pi(name).run, "journalctl", "-q", "_SYSTEMD_UNIT=pihole-sync.service") for name in stage.names]
+    stage.until(lambda: any(log() for log in logs), "the sync finds that the stand-in has no API", 40.0)
+    assert not any("Traceback" in log() for log in logs)
     assert "picluster:" in stage.picluster("edit", "home-assistant", "configuration.yaml", "--print").text
 
     # They survive a drill, but for the one that stays with its stick; and go.
     until_movable(stage, "home-assistant")
     for name, address, port in (("home-assistant", home, 8123), ("pihole", names, 8053)):
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well", 90.0)
-        code, said = finished(stage, "drill", name, "--yes", meanwhile=plugs.tend)
-        check_survived(stage.desk, said, code)
+        survive_drill(stage, name, meanwhile=plugs.tend)
         stage.until(lambda address=address, port=port: shown(stage, address, port, "/variables"), f"{name} answers", 40.0)
     check_parts(stage, "home-assistant", {"address", "volume", "container"})
     assert finished(stage, "drill", "zigbee2mqtt", "--yes")[0] == 2
@@ -160,10 +161,8 @@ def test_real_programs_are_added_survive_a_drill_and_go(stage):
     for name in names:
         until_movable(stage, *names)  # the Pi that is cut has others too
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well", 90.0)
-        code, said = finished(stage, "drill", name, "--yes", meanwhile=plugs.tend)
-        check_survived(stage.desk, said, code)
-        assert f"{name} was down for" in said
-        assert name != "mosquitto" or re.search(r"^  the volume is opened +\d+\.\d\d s  \S+$", said, re.MULTILINE), said
+        service = survive_drill(stage, name, meanwhile=plugs.tend)["service"]
+        assert (service["name"], service["reached"]) == (name, True)
     check_parts(stage, "mosquitto", {"address", "volume", "unit"})
     assert shared(stage, "10.77.0.74", "get photo -").startswith("from a laptop")
     for name in stage.names:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
+from tests.machines.cluster.reports import ask_json, check_nothing_to_do, list_events
 from tests.machines.provision.test_upgrades import released
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import FreshStage, fresh, holding
@@ -49,27 +51,32 @@ def active(stage: FreshStage, name: str, unit: str) -> bool:
     return stage.pi(name).run("systemctl", "is-active", unit, check=False).strip() == "active"
 
 
+def list_stopped(stage: FreshStage) -> set[str]:
+    return {view["service"] for view in ask_json(stage, "ps", code=1) if view["stopped_by_hand"]}
+
+
 @founded("pi1", "pi2", "pi3", most_s=400.0)
 def test_services_are_steered_by_ssh(stage: FreshStage) -> None:
     held = serve(stage)
     with stage.begun("services", "logs", "ticks", "-f") as log:
         assert log.stdout is not None
-        first_line = next(line for line in log.stdout if "keeps this log in its journal" not in line)
+        first_line = next(line for line in log.stdout if " │ " in line)
         assert first_line.startswith(f"{held} │ "), "it follows"
-        assert f"✓ ticks runs on {held}, up " in stage.picluster("services", "restart", "ticks").text
+        assert re.search(rf"✓ ticks .*{held}", stage.picluster("services", "restart", "ticks").text)
         assert any("Stopping ticks.service" in line for line in log.stdout)
-    assert "ticks stopped by hand" in stage.picluster("services", "stop", "ticks").text
+    assert "✓ ticks" in stage.picluster("services", "stop", "ticks").text
+    assert list_stopped(stage) == {"ticks"}
     assert not active(stage, held, "ticks")
     assert "picluster services start ticks" in stage.picluster("services", "restart", "ticks", code=2).text
     stage.picluster("services", "start", "ticks")
     assert active(stage, held, "ticks")
     stage.picluster("services", "stop", "pages")
     assert not any(active(stage, name, "pages") for name in stage.names)
-    assert stage.picluster("up", "--yes", "--only", "services").text.count("nothing to do") >= 3, "it is to stay so"
+    check_nothing_to_do(stage, "--only", "services")
     stage.picluster("services", "start", "pages")
     assert all(active(stage, name, "pages") for name in stage.names), "it runs everywhere when that is done"
     stage.picluster("maintenance", "on")
-    assert "does not start or stop pages" in stage.picluster("services", "restart", "pages", code=2).text
+    assert "picluster maintenance off" in stage.picluster("services", "restart", "pages", code=2).text
     stage.picluster("maintenance", "off")
     past = {one["address"]: one for one in json.loads(stage.picluster("availability", "--services", "--json").text)}
     assert (past["ticks"]["outages"], list(past["ticks"]["held_by_s"])) == (2, [held]), "restarted once, and stopped once"
@@ -82,8 +89,9 @@ def test_a_broken_file_of_a_service_that_runs_everywhere_is_undone_on_the_first_
     conf.write_text("broken\n")
     report = json.loads(stage.picluster("up", "--yes", "--only", "services", "--json", code=1).text)["report"]
     [trouble] = report["troubles"]
-    assert trouble.startswith("pages was rolled back on ")
-    assert [one["text"] for one in report["nodes"]] == ["left unchanged"] * 3
+    assert "pages" in trouble
+    assert [event["service"] for event in list_events(stage, "update-undone")] == ["pages"], "one node has tried it"
+    assert [one["changes"] for one in report["nodes"]] == [0] * 3
     confs = [stage.pi(name).run("cat", "/etc/pages.conf").strip() for name in stage.names]
     assert sorted(confs) == ["first"] * 3
     conf.write_text("second\n")
@@ -112,7 +120,7 @@ def until_stopped(stage: FreshStage) -> None:
         return (address["held_for_s"] or 0) > 12
 
     stage.until(is_held_for_long, "the address is held", 120.0)
-    assert stage.picluster("ps", code=1).text.count("stopped by hand") == 2
+    assert list_stopped(stage) == {"ticks", "pages"}
 
 
 def until_running(stage: FreshStage) -> None:

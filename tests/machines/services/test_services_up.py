@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.machines.cluster.reports import check_nothing_to_do
 from tests.machines.provision.test_up import LEFT, changed
 from tests.machines.support.fresh import FreshStage, fresh, holding, new, put_cards_in
 
@@ -48,6 +49,10 @@ def active(stage: FreshStage, name: str, unit: str) -> str:
     return stage.pi(name).run("systemctl", "is-active", unit, check=False).strip()
 
 
+def list_runs(stage: FreshStage, unit: str) -> set[str]:
+    return {stage.pi(name).run("systemctl", "show", "--value", "--property=InvocationID", unit) for name in stage.names}
+
+
 def found(stage: FreshStage, *paths: str) -> set[str]:
     """Which of these there are on any Pi."""
     return {path for name in stage.names for path in paths if stage.pi(name).host_path_of(path).exists()}
@@ -87,11 +92,12 @@ def test_services_come_stay_under_their_lease_and_go(stage: FreshStage) -> None:
             stage.pi(name).run("systemctl", "start", *once, check=False)
             assert [active(stage, name, unit) for unit in once] == ["inactive"] * 3
     assert stage.pi(held).run("stat", "--format=%a %U", "/etc/ticks/password").split() == ["600", "root"]
-    assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3
+    check_nothing_to_do(stage)
 
     put(stage, "pages/conf", "second\n")
-    said = stage.picluster("up", "--yes", "--only", "services", "--verbose").text
-    assert "has not reloaded the changed files" in said
+    runs = list_runs(stage, "pages")
+    stage.picluster("up", "--yes", "--only", "services")
+    assert runs.isdisjoint(list_runs(stage, "pages")), "a unit that cannot reload restarts"
     stage.until(lambda: all("second" in stage.pi(name).run("cat", "/run/pages") for name in stage.names), "all have read it")
 
     inventory.write_text(without + EVERYWHERE)
@@ -100,7 +106,7 @@ def test_services_come_stay_under_their_lease_and_go(stage: FreshStage) -> None:
     stage.picluster("up", "--yes")
     assert found(stage, *ours) == set()
     assert stage.pi(held).host_path_of("/run/ticks-saved").exists(), "it had the time to stop in order"
-    assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3
+    check_nothing_to_do(stage)
 
     for name in stage.names:
         stage.picluster("reset", name, "--yes", "--force")

@@ -164,7 +164,7 @@ def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     said = stage.picluster("up", "--yes", most_s=150.0).text
     assert f"photos.home → {WEB}" in said
     stage.until(lambda: {opened(stage) for _ in range(9)} == set(stage.names), "all Pis answer")
-    assert "3 of 3 Pis answer" in opened(stage, WEB)
+    assert "3 of 3" in opened(stage, WEB)
     root = opened(stage, WEB, "/home-root.crt")
     assert opened(stage, root=root) in stage.names
     assert shown(stage, root) in stage.names

@@ -5,6 +5,7 @@ import time
 from dataclasses import replace
 
 from tests.household.clients import Broker
+from tests.machines.cluster.reports import ask_json, parse_json
 from tests.machines.cluster.test_doctor import troubles
 from tests.machines.support.dns_client import DNS, RESOLVER_MS, Asker, holding, knows
 from tests.machines.support.fresh import card_of, fresh, new
@@ -25,10 +26,18 @@ def states(stage):
     return {node["name"]: node["state"] for node in status["cluster"]["nodes"]}
 
 
-def system_update(stage):
-    """Its exit code and output."""
-    with stage.begun("system-update", "--yes") as process:
-        return stage.ended(process, 300.0), process.stdout.read()
+def count_security_updates(stage):
+    nodes = ask_json(stage, "status", code=None)["cluster"]["nodes"]
+    return [node["vitals"] and node["vitals"]["security_updates"] for node in nodes]
+
+
+def system_update(stage, code=0):
+    """Return the result of each Pi."""
+    with stage.begun("system-update", "--yes", "--json") as process:
+        ended, said = stage.ended(process, 300.0), process.stdout.read()
+    print(said, flush=True)
+    assert ended == code, said
+    return list(parse_json(said)["nodes"].values())
 
 
 def asked_by(pi):
@@ -64,9 +73,10 @@ def check_waiting_updates(stage):
     listed = json.loads(stage.picluster("system-update", "--dry-run", "--json").text)["nodes"]["pi3"]
     assert [(package["name"], package["security"]) for package in listed["packages"]] == [("dnsmasq-base", True)]
     assert not listed["installed"]
-    waiting = "security updates are pending: 2 on pi1, 2 on pi2, 1 on pi3"
-    stage.until(lambda: waiting in stage.picluster("status", code=None).text, "status shows them")
-    assert troubles(stage.picluster("doctor", "--json", code=None).text)["security updates"]["seen"] == "one is pending"
+    stage.until(lambda: count_security_updates(stage) == [2, 2, 1], "status shows them")
+    finding = troubles(stage.picluster("doctor", "--json", code=None).text)["security updates"]
+    assert finding["command"].startswith("picluster system-update")
+    assert "--dry-run" not in finding["command"], "that is the advice for old package lists"
 
 
 @fresh(3, powered=False, most_s=560.0)
@@ -95,12 +105,11 @@ def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
         stage.picluster("standby", "pi3")
         with stage.world.controller.enter():
             broker.write(1)
-        code, said = system_update(stage)
-        print(said, f"{time.monotonic() - since:.0f} s; longest pause of DNS: {asker.longest_ms(since):.0f} ms")
-        assert (code, said.count("rebooted")) == (0, 3), said
-        assert said.count("installed 2 packages, 2 for security; rebooted") == 2, said
-        assert "installed 1 package, 1 for security; rebooted" in said
-        assert "security updates" not in stage.picluster("status", code=None).text
+        results = system_update(stage)
+        print(f"{time.monotonic() - since:.0f} s; longest pause of DNS: {asker.longest_ms(since):.0f} ms")
+        assert [(one["installed"], one["rebooted"]) for one in results] == [(True, True)] * 3
+        assert [[package["security"] for package in one["packages"]] for one in results] == [[True] * 2, [True] * 2, [True]]
+        assert not any(count_security_updates(stage))
         assert versions(stage, "mosquitto") == {"pi1": 1, "pi2": 1, "pi3": 0}
         with stage.world.controller.enter():
             assert broker.read() == {1}
@@ -109,28 +118,23 @@ def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
 
         # Ctrl-C leaves a Pi on standby; the next run ends that. dnsmasq restarts with its package, so nothing reboots.
         publish(stage.world, 2, "dnsmasq-base", "dnsmasq")
-        with stage.begun("system-update", "--yes") as process:
-            assert stage.says(process, "installing")
+        with stage.begun("system-update", "--yes"):
+            stage.until(lambda: 2 in versions(stage, "dnsmasq-base").values(), "the first Pi unpacks it", 120.0)
         # The Pi finishes its installation alone, which may take longer than the next run waits for the lock.
         free = ("flock", "--nonblock", "/run/picluster-provision.lock", "echo", "free")
         stage.until(lambda: all(stage.pi(name).run(*free, check=False) for name in stage.names), "apt has ended", 120.0)
-        code, said = system_update(stage)
-        print(said)
-        assert (code, "rebooted" in said) == (0, False), said
+        assert not any(one["rebooted"] for one in system_update(stage))
         assert set(versions(stage, "dnsmasq").values()) == {2}
         assert "standby" not in states(stage).values()
 
         publish(stage.world, 3, "dnsmasq-base", replaced={"usr/sbin/dnsmasq": "#!/bin/sh\nexit 1\n"})
-        code, said = system_update(stage)
-        print(said, f"longest pause of DNS: {asker.longest_ms(since):.0f} ms")
-        assert code == 1, said
-        assert "See picluster services logs dns" in said
+        [error] = filter(None, (one["error"] for one in system_update(stage, code=1)))
+        print(f"longest pause of DNS: {asker.longest_ms(since):.0f} ms")
+        assert "services logs dns" in error
         assert sorted(versions(stage, "dnsmasq-base").values()) == [2, 2, 3]
 
         # Running it again must not spread the bad version until no Pi answers.
-        code, said = system_update(stage)
-        print(said)
-        assert code == 1, said
+        system_update(stage, code=1)
         assert 2 in versions(stage, "dnsmasq-base").values()
         ended = time.monotonic()
         stage.until(lambda: asker.answered[-1] > ended, "an answer")

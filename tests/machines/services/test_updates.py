@@ -1,6 +1,7 @@
 """The real Home Assistant gets three broken versions, and its owner types nothing but the update."""
 
 import itertools
+import re
 import threading
 from contextlib import contextmanager
 
@@ -10,6 +11,7 @@ from tests.household import broken_versions, clients, images
 from tests.household.home import SERVICES, Home
 from tests.machines.support.fresh import WEB, fresh, put_cards_in
 from tests.machines.support.image_server import serving
+from tests.machines.support.plans import list_planned_changes
 from tests.machines.support.stage import refused
 from tests.own_network import outside
 
@@ -75,15 +77,11 @@ def test_home_assistant_outlives_versions_that_crash_hang_and_rewrite_its_data(s
                 [result] = home.run(home.picluster("up", "--yes", "--verbose"))
             assert result.code == 1
             assert f"| {broken_versions.ERROR}" in result.output
-            assert "another version, 0 MB" in result.output, "the nodes have its layer"
-            if version is broken_versions.rewriting:
-                assert "was rolled back" in result.output
-            else:
-                assert "failed in its rehearsal" in result.output
-                assert not errors
+            assert re.search(rf"{PROGRAM.name}.*\b0 MB", result.output), "the nodes have its layer"
+            assert version is broken_versions.rewriting or not errors, "it fails in its rehearsal, which no client notices"
             assert confirmed
             home.ask(lambda kept={0, *confirmed}: kept <= home.assistant.read(), "it has every confirmed record", 60.0)
-        assert "nothing to do" in home.must("up", "--dry-run").output
+        assert list_planned_changes(stage) == []
     with stage.world.controller.enter():
         home.assistant.log_in()
     kept = "cat /var/lib/picluster-volumes/home-assistant/kept/update-*/configuration.yaml"

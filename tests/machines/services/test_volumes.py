@@ -4,9 +4,13 @@ disk, the other one on its card."""
 import json
 import subprocess
 import time
+from contextlib import suppress
 from itertools import pairwise
 
+from picluster.agent.system.control import fetch_local_status
+from picluster.errors import ControlError
 from tests.loops import loop_device, write_lsblk
+from tests.machines.cluster.reports import find_successor, list_events, list_reasons
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.support.real_time import promised
@@ -99,8 +103,7 @@ def restart_executor_late(stage):
     killed_s = time.time()
     stage.until(lambda: lines(stage, "pi1")[-1] > killed_s + 6, "it writes for longer than a lease")
     pi.run("systemctl", "kill", "--signal=STOP", "--kill-whom=main", "picluster.service")
-    stage.until(lambda: "closed diary: its lease has ended" in pi.run("journalctl", f"--unit={REPLICATOR}"), "it closes")
-    stage.until(lambda: pi.run("systemctl", "show", "--value", "-pMainPID", "diary").strip() == "0", "its program has ended")
+    stage.until(lambda: pi.run("systemctl", "show", "--value", "-pMainPID", "diary").strip() == "0", "it has ended", 40.0)
     stage.until(lambda: refuses_writes(stage, "pi1"), "a stray write fails")
     pi.run("touch", "/run/go")
     stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
@@ -116,6 +119,21 @@ def write_beyond_copy(stage):
     count = len(lines(stage, "pi1"))
     stage.until(lambda: len(lines(stage, "pi1")) > count + 2, "it writes after its last snapshot")
     return lines(stage, "pi1")[-2]  # the last one may not be synced yet
+
+
+def reboot_all(stage):
+    """The service is stopped first, so that the other Pi has everything. It starts again by itself."""
+    stopped = set()
+
+    def has_ended():
+        with suppress(ControlError):
+            services = fetch_local_status(stage.world.run_dir("pi1")).cluster.services
+            stopped.update(service.name for service in services if service.stopped)
+        return reboot.poll() is not None
+
+    with stage.begun("reboot", "--yes") as reboot:
+        stage.until(has_ended, "all have booted", 120.0)
+        assert (reboot.returncode, "diary" in stopped) == (0, True), reboot.stdout.read()
 
 
 def follow(stage, ssd):
@@ -140,7 +158,7 @@ def follow(stage, ssd):
     stage.until(lambda: lines(stage, "pi1")[-1] > stopped, "its data stays open")
     stage.picluster("services", "start", "reader")
     stage.settled("diary")
-    assert "pi2 takes over" in stage.picluster("services", code=None).text
+    stage.until(lambda: find_successor(stage, "diary") == "pi2", "pi2 would take over")
     stage.until(lambda: len(lines(stage, "pi1")) > KEEP_S * 10, "more than may be lost was written")
 
     # A power cut loses what had not been copied yet, and no more.
@@ -161,7 +179,7 @@ def follow(stage, ssd):
     stage.until(lambda: [*beyond.glob("kept/*")], "what it had beyond is kept", 60.0)
     assert any(f"{uncopied:.3f}" in file.read_text() for file in beyond.glob("kept/*/lines"))
     stage.settled("diary")
-    stage.until(lambda: "diary continued on another node" in stage.picluster("events", code=None).text, "the events name it")
+    stage.until(lambda: any("diary" in event["text"] for event in list_events(stage, "data-kept")), "the events name it")
 
     # A planned move loses nothing.
     written = lines(stage, "pi2")
@@ -176,12 +194,8 @@ def follow(stage, ssd):
     replace_hung_replicator(stage)
     restart_executor_late(stage)
 
-    # A reboot of all first stops the service, so that the other Pi has everything. It starts again by itself.
     before = lines(stage, "pi1")[-1]
-    with stage.begun("reboot", "--yes") as reboot:
-        stage.until(lambda: reboot.poll() is not None, "all have booted", 120.0)
-        said = reboot.stdout.read()
-        assert (reboot.returncode, "copying the last changes" in said) == (0, True), said
+    reboot_all(stage)
     stage.until(lambda: writes(stage, "pi1") or writes(stage, "pi2"), "it writes again", 60.0)
     assert before in lines(stage, "pi1" if writes(stage, "pi1") else "pi2")
     stage.settled("diary")
@@ -191,16 +205,16 @@ def follow(stage, ssd):
 
     # Who was away while others wrote waits for the newest data, and says so.
     stage.world.cut("pi2")
-    stage.until(lambda: "no failover: too few Pis" in stage.picluster("services", code=None).text, "pi2 is missed")
+    stage.until(lambda: not find_successor(stage, "diary"), "pi2 is missed")
     shows = ("/opt/picluster/bin/picluster", "volumes", "--json")
     stage.until(lambda: json.loads(stage.pi("pi1").run(*shows))["diary"]["current"] == ["pi1"], "pi2 is struck out")
-    stage.until(lambda: "one copy of its data" in stage.picluster("status", code=None).text, "status says so")
+    stage.until(lambda: ("one-copy",) in list_reasons(stage, "diary"), "pi1 reports it")
     struck = time.time()
     stage.until(lambda: lines(stage, "pi1")[-1] > struck, "something is written that pi2 does not have")
     last = lines(stage, "pi1")[-1]
     stage.world.cut("pi1")
     stage.world.plug("pi2")
-    stage.until(lambda: "newest data is on pi1" in stage.picluster("services", code=None).text, "it says where", 60.0)
+    stage.until(lambda: ("data-elsewhere", "pi1") in list_reasons(stage, "diary"), "it says where", 60.0)
     assert not writes(stage, "pi2")
     stage.world.plug("pi1")
     stage.until(lambda: writes(stage, "pi1"), "the service is back with the newest data", 60.0)
