@@ -126,13 +126,14 @@ class MemberHistory:
         self._members.remove(SPARE)
 
     def vote(self):
-        assert "nothing to do" not in self._owner.asks(f"node add {SPARE} --voter --yes", 0)
+        assert SPARE not in self._stage.settled(nodes=self._members).quorum.voters
+        self._owner.asks(f"node add {SPARE} --voter --yes", 0)
         assert SPARE in self._stage.settled(nodes=self._members).quorum.voters
 
     def replace(self):
         name = self._chance.choice(self._members[:3])
         with self._stage.begun("node", "replace", name, "--yes", "--wait", "5m") as replacing:
-            assert self._stage.says(replacing, "Insert the new card")
+            assert self._stage.says(replacing, f"image flash {name}")
             self._stage.world.flash(name, card_of(self._stage, name))
             self._stage.world.plug(name)
             said = replacing.communicate(timeout=600)[0]

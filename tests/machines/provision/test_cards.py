@@ -3,9 +3,9 @@ knows it, and `picluster up` takes it in. Nobody is asked for anything on the wa
 
 from __future__ import annotations
 
-import re
 import subprocess
 
+from tests.machines.cluster.reports import check_nothing_to_do, parse_json
 from tests.machines.support import images
 from tests.machines.support.flashed import FlashedStage, flashed
 from tests.machines.support.fresh import WEB, new
@@ -87,13 +87,13 @@ def test_cards_are_taken_in_as_they_appear_and_a_strange_one_is_not(stage: Flash
         stage.flashed.insert(name, card)
     wheels = stage.desk / "wheels"
     wheels.mkdir()  # nothing is in it, so that pip does not look for an index where there is none
-    with stage.begun("up", "--yes", "--wait", "3m", "--wheels", str(wheels)) as up:
+    with stage.begun("up", "--yes", "--wait", "3m", "--json", "--wheels", str(wheels)) as up:
         stage.begin("pi1", "pi2", "pi3")
         code = stage.ended(up, 180.0)
         assert up.stdout is not None
         said = up.stdout.read()
     assert code == 0, said
-    assert re.search("^the address web is held by pi[123]$", said, re.MULTILINE), said
+    assert parse_json(said)["report"]["holders"]["web"] in stage.names
     keys = {stage.host_key(name) for name in stage.names}
     stage.until(lambda: shown_at(stage, WEB) & keys, "one of them answers for the floating address")
     stage.until(lambda: are_members(stage), "all are found as members", LOOKS_S)
@@ -102,7 +102,7 @@ def test_cards_are_taken_in_as_they_appear_and_a_strange_one_is_not(stage: Flash
         assert stage.pi(name).run("hostname") == name
     for name in ("pi1", "pi2"):
         assert stage.pi(name).run("ls", "/etc/cloud/cloud-init.disabled")
-    assert "nothing to do" in stage.picluster("up", "--yes", "--wheels", str(wheels)).text
+    check_nothing_to_do(stage, "--wheels", str(wheels))
     expect_apart(stage.pi("pi1"))
     stage.world.reboot("pi1")
     stage.until_through("pi1")
@@ -117,7 +117,7 @@ def test_cards_are_taken_in_as_they_appear_and_a_strange_one_is_not(stage: Flash
     stage.flashed.insert("pi2", strange)
     stage.begin("pi2")
     said = stage.picluster("up", "--yes", "--wheels", str(wheels), code=1).text
-    assert "the host key of pi2 has changed" in said
+    assert "picluster forget-host pi2" in said
 
 
 @flashed(1, emulated=True)

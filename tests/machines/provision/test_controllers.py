@@ -12,11 +12,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.machines.cluster.reports import ask_json, check_nothing_to_do
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import YES, FreshStage
 
 ANNA, BEN = "anna", "ben"
 PACKAGE = "lab-hello"
+EPOCHS = r"epoch 2\b\D+ 1\b"
+"""That of the nodes, and that of the old copy."""
 
 
 def copied(stage: FreshStage) -> Path:
@@ -38,7 +41,7 @@ def test_whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_
     second = copied(stage)
     with stage.elsewhere(second, BEN):
         # Neither a password nor a question about a host key: the copy knows the nodes, and they know it.
-        assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3
+        check_nothing_to_do(stage)
     for desk in (stage.desk, second):
         wish(desk, PACKAGE)
     with ExitStack() as ends:
@@ -48,10 +51,10 @@ def test_whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_
             assert stage.says(first, "pi1: .*unattended-upgr"), "it waits for dpkg's lock, and has the node to itself"
             with stage.elsewhere(second, BEN):
                 said = stage.picluster("up", "--yes", "--limit", "pi1", code=2).text
-        assert re.search(rf"pi1 .*{ANNA}@\S+ has been running here since \d\d:\d\d:\d\d; wait for it to finish", said), said
+        assert re.search(rf"pi1 .*{ANNA}@.* \d\d:\d\d:\d\d", said), said
         assert stage.ended(first) == 0
     with stage.elsewhere(second, BEN):
-        assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3
+        check_nothing_to_do(stage)
     assert all("hello" in stage.pi(name).run("cat", "/usr/share/lab-hello") for name in stage.names)
 
 
@@ -61,10 +64,9 @@ def test_a_copy_that_has_become_old_changes_nothing(stage: FreshStage) -> None:
     stage.picluster("node", "remove", "pi3", "--yes")
     files = {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
     with stage.elsewhere(second, BEN):
-        said = stage.picluster("up", "--yes", "--limit", "pi1,pi2", code=2).text
-        assert said.count("failed: its inventory is at epoch 2, but this one is at epoch 1") == 2
-        said = stage.picluster("node", "remove", "pi2", "--yes", code=2).text
-        assert "this copy is out of date; use the newest one" in said
+        nodes = ask_json(stage, "up", "--yes", "--limit", "pi1,pi2", code=2)["report"]["nodes"]
+        assert [(node["state"], bool(re.search(EPOCHS, node["text"]))) for node in nodes] == [("failed", True)] * 2, nodes
+        assert re.search(EPOCHS, stage.picluster("node", "remove", "pi2", "--yes", code=2).text)
     assert files == {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
 
 
@@ -73,11 +75,11 @@ def test_a_copy_from_before_another_key_says_so_before_it_brings_the_old_one_bac
     second = copied(stage)
     stage.picluster("key", "rotate", "--yes")
     with stage.elsewhere(second, BEN):
-        assert "would change the cluster key" in " ".join(stage.picluster("up", "--yes", code=2).text.split())
+        [refusal] = ask_json(stage, "up", "--yes", code=2)["plan"]["refusals"]
+        assert refusal["code"] == "outdated-copy"
         said = stage.picluster("up", "--overwrite", answers=[(YES, "n")]).text
-        assert "Check for a newer copy of the secrets" in said
-        assert "nothing was done" in said
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+        assert "picluster key rotate" in said
+    check_nothing_to_do(stage)
 
 
 @contextmanager
@@ -107,11 +109,11 @@ def test_another_login_key_takes_the_place_of_one_that_others_may_have(stage: Fr
     old, old_public = stage.desk / "old", (secrets / "controller.pub").read_text().split()[1]
     (secrets / "controller").rename(old)
     (secrets / "controller.pub").unlink()
-    assert "home.secrets/  2 new key files" in stage.picluster("new", "home").text
+    assert sorted(Path(file).name for file in ask_json(stage, "new", "home")["secrets"]) == ["controller", "controller.pub"]
     with agent_with(stage, old):
         stage.picluster("up", "home", "--yes")
         stage.picluster("run", "-i", "home", "--", rf"sed -i '\|{old_public}|d' ~/.ssh/authorized_keys")
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+    check_nothing_to_do(stage)
     assert old_public not in stage.pi("pi1").run("cat", "/home/pi/.ssh/authorized_keys")
     with agent_with(stage, old):
         (secrets / "controller").rename(stage.desk / "new")

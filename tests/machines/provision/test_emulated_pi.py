@@ -16,6 +16,7 @@ import pytest
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
 from picluster.lab.processes import build_lab_environment, start_program
+from tests.machines.cluster.reports import parse_json
 from tests.machines.support.pi3.board import ACT, MODEL, PWR, SERIAL, SLOW_S, EmulatedPi
 from tests.machines.support.pi3.card import fetch_parts, write_image
 from tests.machines.support.terminal import typed
@@ -65,13 +66,14 @@ class Owner:
         return said.text
 
     def up(self):
-        """On a busy machine, the board can be so slow that picluster takes it for gone. Only that run is repeated."""
+        """On a busy machine, the board can be so slow that picluster takes it for gone. Only a run that
+        names a time limit is repeated."""
         for _ in range(4):
             self.pi.let_pass(5)
             said = self.type("up", "--yes", code=None)
-            if not re.search(r"(nothing was received for|sent nothing for|within) \d+ s", said):
+            if not re.search(r"✗.* \d+ s\b", said):
                 break
-        assert "the address web is held by pi1" in said
+        assert re.search(r"(?m)\bweb\b.* pi1$", said)
         assert "✗" not in said
         return said
 
@@ -141,19 +143,20 @@ def wires_leds_to_a_pin_that_is_taken(owner):
     companion = owner.pi.run(f"systemctl show --property=MainPID {COMPANION}")
     owner.pi.run(f"systemd-run --unit=fan gpioset --chip 0 --consumer fan-control {GREEN}=0")
     owner.edit(f"lights = {{ button = {BUTTON} }}\n", f'{WIRED_LIGHTS}serial = "{SERIAL}"\n')
-    cause = f"LEDs failed: GPIO {GREEN} is in use by fan-control"
+    cause = f"LEDs.*GPIO {GREEN}.*fan-control"
     said = owner.up()
     assert owner.pi.run(f"systemctl show --property=MainPID {COMPANION}") == companion
     identifies_it_by_the_button(owner)
-    assert cause in said
+    assert re.search(cause, said)
     doctor = owner.type("doctor", "--all", code=None)
-    assert cause in doctor
-    assert "voltage: unknown" in doctor
-    owner.type("watch", answers=[("is in use by fan-control", "q")], code=None)
+    assert re.search(cause, doctor)
+    findings = parse_json(owner.type("doctor", "--json", code=None))["findings"]
+    assert "unknown" in [finding["verdict"] for finding in findings if finding["check"] == "power supply"]
+    owner.type("watch", answers=[("fan-control", "q")], code=None)
     owner.pi.run("systemctl stop fan")
     owner.sees(WIRED, "steady", "dark")
     assert owner.pi.look([PWR], 1) == {PWR: "steady"}, "the built-in LEDs have their usual function again"
-    assert "failed" not in owner.type("status")
+    assert parse_json(owner.type("status", "--json"))["cluster"]["nodes"][0]["failed_parts"] == []
 
 
 def leaves_it_alone(owner):

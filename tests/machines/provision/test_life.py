@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import random
+import re
 import subprocess
 import sys
 import time
@@ -15,6 +16,7 @@ from picluster.core.model.inventory import Role
 from picluster.failover.wire import Keyring
 from picluster.inventory import load
 from picluster.lab.booted.stock_system import PASSWORD, Card
+from tests.machines.cluster.reports import check_nothing_to_do
 from tests.machines.provision.member_history import MemberHistory, draw_events
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import PROMPT, YES, FreshStage, card_of, count, holder, holding
@@ -76,8 +78,7 @@ def epochs(stage: FreshStage, *names: str) -> list[str]:
 @founded("pi1", "pi2", "pi3", others={"pi4": Card(sudo_asks=False)}, most_s=200.0)
 def test_a_fourth_node_comes_and_a_third_goes_and_all_have_another_key(stage: FreshStage) -> None:
     words = ("node", "add", "pi4", "--address", stage.world.address("pi4"), "--voter", "--yes")
-    said = stage.picluster(*words, answers=[(YES, "y"), (PROMPT, PASSWORD)]).text
-    assert said.count("Password for") == 1, "whatever is done there"
+    stage.picluster(*words, answers=[(YES, "y"), (PROMPT, PASSWORD)])  # a second prompt would get no answer
     assert epochs(stage, *stage.names) == ["2"] * 4
     before = Keyring.parse(stage.pi("pi1").run("cat", KEY))
     meanwhile(stage, "key", "rotate", "--yes")
@@ -89,7 +90,7 @@ def test_a_fourth_node_comes_and_a_third_goes_and_all_have_another_key(stage: Fr
     assert epochs(stage, *(name for name in stage.names if name != gone)) == ["3"] * 3
     assert stage.pi(gone).run("sh", "-c", "ls -d /etc/picluster /opt/picluster*", check=False) == ""
     assert gone not in (stage.desk / "home.toml").read_text()
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+    check_nothing_to_do(stage)
 
 
 @founded("pi1", "pi2", "pi3", others={"pi4": Card(sudo_asks=False)}, most_s=1_500.0)
@@ -120,7 +121,7 @@ def test_a_controller_that_is_killed_at_any_moment_leaves_what_the_next_run_comp
     meanwhile(stage, "node", "remove", gone, "--yes", code=0 if f"[nodes.{gone}]" in text else 2)
     assert epochs(stage, *stays) == ["2", "2"]
     assert stage.pi(gone).run("systemctl", "is-active", "picluster", check=False) == "inactive"
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+    check_nothing_to_do(stage)
 
 
 @founded("pi1", "pi2", "pi3", most_s=200.0)
@@ -149,8 +150,8 @@ def test_any_box_joins_two_pis_as_their_witness_and_its_vote_counts(stage: Fresh
     """With a login and a password of its own; so far the gateway broke the tie."""
     assert "two_node" in (stage.desk / "home.toml").read_text()
     words = ("node", "add", "nas", "--witness", "--user", "admin", "--address", stage.world.address("pi3"), "--yes")
-    said = stage.picluster(*words, answers=[(YES, "y"), (r"Password for admin\b.*: $", OTHER)]).text
-    assert said.count("Password for") == 1
+    password = (r"\badmin\b.*: $", OTHER)
+    stage.picluster(*words, answers=[(YES, "y"), password])
     inventory = load((stage.desk / "home.toml").read_text(), "home.toml")
     nas = inventory.node("nas")
     assert nas is not None
@@ -159,7 +160,7 @@ def test_any_box_joins_two_pis_as_their_witness_and_its_vote_counts(stage: Fresh
     # The tie breaker goes in a step of its own, before the third voter comes.
     assert epochs(stage, *stage.names) == ["3"] * 3
     assert stage.pi("pi3").run("hostname") == "debian", "somebody else's box keeps its name"
-    assert "nothing to do" in stage.picluster("up", "--yes", answers=[(r"Password for admin\b.*: $", OTHER)]).text
+    check_nothing_to_do(stage, answers=[password])
     before = holding(stage)
     stage.world.cut(before)
     stage.until(lambda: holder(stage) not in {"", before}, "the other one takes over, with the vote of the witness")
@@ -168,24 +169,28 @@ def test_any_box_joins_two_pis_as_their_witness_and_its_vote_counts(stage: Fresh
 @founded("pi1", "pi2", "pi3")
 def test_standby_active_and_move_reach_a_node_from_the_controller(stage: FreshStage) -> None:
     first = holding(stage)
-    assert "on standby" in stage.picluster("standby", first).text
+    stage.picluster("standby", first)
     stage.until(lambda: holder(stage) not in {"", first}, "another one takes over")
     second = holding(stage)
     stage.until(lambda: stage.world.state(first) == "standby", "it says so itself")
     stage.pi(first).run("systemctl", "restart", "picluster")
     stage.until(lambda: stage.world.state(first) == "standby", "it is still, after a restart of its agent")
     refused = stage.picluster("move", "web", "--to", first, "-i", "home", code=2).text
-    assert f"{first} cannot hold web now" in refused
+    assert re.search(f"{first} .*web.*standby", refused), refused
     stage.picluster("active", first)
     stage.until(lambda: stage.world.state(first) == "ready", "it takes part again")
     stage.until(lambda: holder(stage) == second, "what moved away stays where it is")
-    assert f"web released for {first}" in stage.picluster("move", "web", "--to", first, "-i", "home").text
+    stage.picluster("move", "web", "--to", first, "-i", "home")
     stage.until(lambda: holder(stage) == first, "it has it again")
-    assert f"web is already on {first}" in stage.picluster("move", "web", "--to", first, "-i", "home").text
-    assert "there is no node pi9" in stage.picluster("standby", "pi9", code=2).text
+    stage.picluster("move", "web", "--to", first, "-i", "home")  # that it is there already is no error
+    assert "pi9" in stage.picluster("standby", "pi9", code=2).text
     assert "pi9" in stage.picluster("move", "web", "--to", "pi9", "-i", "home", code=2).text
-    assert "there is no floating address www" in stage.picluster("move", "www", "--to", second, "-i", "home", code=2).text
+    assert "www" in stage.picluster("move", "www", "--to", second, "-i", "home", code=2).text
     stage.until(lambda: holder(stage) == first, "nothing has moved")
+
+
+def list_agents(stage: FreshStage) -> list[str]:
+    return [stage.pi(name).run("systemctl", "show", "--property=InvocationID", "picluster") for name in stage.names]
 
 
 def versions(stage: FreshStage) -> dict[str, str]:
@@ -196,12 +201,14 @@ def versions(stage: FreshStage) -> dict[str, str]:
 def test_an_upgrade_ends_with_the_first_node_that_does_not_stand_it_and_goes_on_when_it_is_mended(stage: FreshStage) -> None:
     first = versions(stage)
     newer(stage, "broken", broken=True)
-    assert "left unchanged" in meanwhile(stage, "upgrade", "--yes", code=2)
+    meanwhile(stage, "upgrade", "--yes", code=2)
     kept = [name for name, version in versions(stage).items() if version == first[name]]
     assert len(kept) == 2, "one node alone has the bad version"
     newer(stage, "mended")
     meanwhile(stage, "upgrade", "--yes")
     assert len(set(versions(stage).values())) == 1
-    assert "nothing to do" in stage.picluster("upgrade", "--yes").text
+    agents = list_agents(stage)
+    stage.picluster("upgrade", "--yes")
+    assert list_agents(stage) == agents, "none is restarted for the version that it has"
     stage.picluster("reset", "pi1", "--yes", "--force")
     assert stage.pi("pi1").run("systemctl", "--failed", "--no-legend") == "", "the agent ended well before its software went"

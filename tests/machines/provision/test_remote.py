@@ -145,8 +145,9 @@ def test_whoever_has_dpkgs_lock_is_named_and_waited_for(stage: FreshStage) -> No
             assert said.answer()["kind"] == "begin"
             waits = said.answer()
             assert waits["kind"] == "wait"
-            assert waits["text"].startswith("unattended-upgr (process ")
-            assert facts(stage)["package_lock"] == waits["text"].replace(" holds dpkg's lock", "")
+            holder = facts(stage)["package_lock"]
+            assert holder.startswith("unattended-upgr")
+            assert holder in waits["text"]
         told = said.answers()
     assert told[-1] == {"kind": "done", "step": 0, "changed": True}
 

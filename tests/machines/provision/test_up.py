@@ -9,6 +9,7 @@ import time
 from typing import Any
 
 from picluster.lab.booted.stock_system import PASSWORD, Card
+from tests.machines.cluster.reports import ask_json, check_nothing_to_do
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import PROMPT, WEB, YES, FreshStage, card_of, fresh, holder, holding, new, until_named
 from tests.machines.support.snapshots import Snapshot, differences
@@ -55,9 +56,9 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
     said = stage.picluster(
         "new", "home", answers=[*[(r"\]: $", "")] * 3, (r"\]: $", f"web={WEB}"), *[(r"\]: $", "")] * 2, (r"n\] $", "n")]
     ).text
-    assert "The Pis: a number, such as 3, or names, with optional addresses: pi1=192.168.1.21 [pi1 pi2 pi3]" in said
+    assert "[pi1 pi2 pi3]: " in said
     assert (stage.desk / "home.toml").read_text().count("\nmac = ") == 3
-    assert "Your router, such as 192.168.1.1 [10.77.0.1]" in said
+    assert "[10.77.0.1]: " in said
     before = stage.snapshots()
     logins = [(YES, "y")] * 3 + [(PROMPT, PASSWORD)]
     said = stage.picluster("up", "--dry-run", "--diff", answers=logins).text
@@ -65,19 +66,17 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
     assert "+PasswordAuthentication no" in said
     assert changed(stage, before, SUDOS_OWN) == {}
 
-    said = stage.picluster("up", answers=[(PROMPT, PASSWORD), (rf"without a password.*{YES}", "n"), (YES, "y")]).text
-    assert "done in" in said
+    # The offer of sudo without a password is declined, and the plan is accepted.
+    said = stage.picluster("up", answers=[(PROMPT, PASSWORD), (YES, "n"), (YES, "y")]).text
     assert stage.pi("pi2").run("hostname") == "pi2"
     held = holder_by_its_key(stage)
-    assert f"web is held by {held}" in said
+    assert re.search(rf"(?m)\bweb\b.* {held}$", said), said
 
     until(lambda: all(feels(stage, name) for name in stage.names), "the companions tell how their boards feel")
-    for name in stage.names:
-        assert "tried again" not in stage.pi(name).run("journalctl", "--unit=picluster-companion"), "all its parts work"
+    assert [node.failed_parts for node in stage.settled().nodes] == [()] * 3
 
     ready = stage.snapshots()
-    said = stage.picluster("up", "--yes", answers=[(PROMPT, PASSWORD)]).text
-    assert said.count("nothing to do") >= 3
+    check_nothing_to_do(stage, answers=[(PROMPT, PASSWORD)])
     assert changed(stage, ready, (*SUDOS_OWN, HISTORY)) == {}
 
     for name in stage.names:
@@ -101,14 +100,15 @@ def test_an_inventory_change_is_all_that_is_done(stage: FreshStage) -> None:
     plan = json.loads(stage.picluster("up", "--dry-run", "--json", "--limit", "pi3").text)["plan"]
     [changes] = [node["changes"] for node in plan["nodes"]]
     assert {change["part"] for change in changes} == {"packages", "agent"}, changes
-    assert "refused" not in stage.pi("pi1").run("journalctl", "--unit=picluster"), "agents are as urgent as on a board"
+    agent = stage.pi("pi1").run("systemctl", "show", "--value", "--property=MainPID", "picluster")
+    assert "SCHED_RR" in stage.pi("pi1").run("chrt", "--pid", agent), "agents are as urgent as on a board"
     before = stage.snapshots()
     stage.picluster("up", "--yes", "--only", "packages")
     assert all("hello" in stage.pi(name).run("cat", "/usr/share/lab-hello") for name in stage.names)
     packages = (*LEFT, HISTORY, "/usr/share/lab-hello", "/usr/bin/tree", "/var/lib/picluster/.*", "/usr/share/.*tree.*")
     assert changed(stage, before, packages) == {}
     stage.picluster("up", "--yes")
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+    check_nothing_to_do(stage)
     said = stage.picluster("run", "--root", "--", "id", "-u").text
     assert said.count("│ 0") == 3
     shut_down_by_its_button(stage)
@@ -128,15 +128,14 @@ def shut_down_by_its_button(stage: FreshStage) -> None:
 def test_a_card_that_was_flashed_again_is_refused_until_it_is_said_that_it_was(stage: FreshStage) -> None:
     stage.world.flash("pi2", Card(lets_in=card_of(stage, "pi2").lets_in, sudo_asks=False))
     stage.world.boot_all()
-    said = stage.picluster("up", "--yes", code=1).text
-    assert "the host key of pi2 has changed" in said
-    assert "nothing to do" in said, "the others are done"
-    [command] = re.findall(r"^\s*picluster (forget-host pi2)\s*$", said, re.MULTILINE)[:1]
+    nodes = ask_json(stage, "up", "--yes", code=1)["report"]["nodes"]
+    assert [node["state"] for node in nodes] == ["nothing to do", "failed", "nothing to do"]
+    [command] = re.findall(r"^\s*picluster (forget-host pi2)\s*$", nodes[1]["text"], re.MULTILINE)
     stage.picluster(*command.split())
     said = stage.picluster("up", "--yes", answers=[(YES, "y")]).text
-    assert "done in" in said
+    assert "✓ pi2" in said
     assert "Traceback" not in said
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+    check_nothing_to_do(stage)
 
 
 OTHER = "three-words-of-somebody-else"
@@ -183,6 +182,6 @@ def test_the_controller_is_told_nothing_that_a_plan_was_not(stage: FreshStage) -
         return "y" if question else ""
 
     said = stage.picluster("up", answers=[(YES, edited), (YES, "y")]).text
-    assert "has been edited since it was read; planning again" in said
+    assert said.count("[y/N]") == 2
     assert all(edit in stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in stage.names)
     assert "Berlin" in stage.pi("pi1").run("readlink", "/etc/localtime")

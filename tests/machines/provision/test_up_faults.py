@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from picluster.lab.booted.stock_system import PASSWORD
+from tests.machines.cluster.reports import check_nothing_to_do
 from tests.machines.support.fresh import PROMPT, YES, FreshStage, fresh, new, put_cards_in
 
 MEBIBYTE = 1 << 20
@@ -24,7 +25,7 @@ def prepared(stage: FreshStage, *words: str) -> None:
 
 def is_done(stage: FreshStage) -> None:
     """All is as it should be, and the address answers."""
-    assert "nothing to do" in stage.picluster("up", "--yes").text
+    check_nothing_to_do(stage)
     assert stage.host_key_at("10.77.0.100")
 
 
@@ -94,7 +95,7 @@ def test_one_card_is_full_and_another_one_cannot_be_written_to(stage: FreshStage
     prepared(stage)
     with stage.full("pi1", MEBIBYTE // 2), stage.read_only("pi2"):
         said = stage.picluster("up", "--yes", code=1).text
-    assert re.search(r"pi1.*(full|space)", said), said
+    assert re.search(r"✗ pi1.* \d+ MB", said), said
     assert re.search(r"pi2.*read-only", said, re.IGNORECASE), said
     assert stage.pi("pi3").run("hostname") == "pi3"
     stage.picluster("up", "--yes")
@@ -112,7 +113,7 @@ def test_packages_whose_lock_is_taken_and_packages_that_were_left_half_way(stage
     broken.run("rm", "/run/lab-fragile-fails")
     with stage.begun("up", "--yes") as process:
         with stage.package_lock("pi1"):
-            assert stage.says(process, r"pi1: .*holds dpkg's lock"), "it does not say what it waits for"
+            assert stage.says(process, "pi1: .*unattended-upgr"), "it does not say what it waits for"
         assert stage.ended(process) == 0
     assert all(stage.pi(name).run("cat", "/usr/share/lab-hello") == "hello" for name in stage.names)
     assert broken.run("dpkg", "--audit") == ""
@@ -142,7 +143,7 @@ def test_apt_is_cut_half_way_and_mended_by_the_next_run(stage: FreshStage) -> No
 def test_passwords_that_are_wrong_or_that_nobody_is_there_to_type(stage: FreshStage) -> None:
     new(stage)
     said = stage.picluster("up", "--yes", answers=[(YES, "n")], code=2).text
-    assert "you have not confirmed" in said
+    assert re.search("✗ pi1.*SHA256:", said), said
     said = stage.picluster("up", "--yes", answers=[(YES, "y"), *[(PROMPT, "wrong")] * 5], code=2).text
     assert "Traceback" not in said
     assert stage.pi("pi1").run("hostname") == "raspberrypi"
@@ -150,7 +151,7 @@ def test_passwords_that_are_wrong_or_that_nobody_is_there_to_type(stage: FreshSt
         assert stage.ended(process) == 2
         assert process.stdout is not None
         said = process.stdout.read()
-    assert "no terminal" in said
+    assert "✗ pi1" in said
     assert "Traceback" not in said
     stage.picluster("up", "--yes", answers=[(PROMPT, PASSWORD)])
 
@@ -160,7 +161,8 @@ def test_two_cards_with_one_host_key(stage: FreshStage) -> None:
     new(stage)
     stage.clone("pi1", "pi2")
     said = stage.picluster("up", "--yes", answers=[(YES, "y")] * 2 + [(PROMPT, PASSWORD)], code=1)
-    assert "this is the host key of pi" in said.text
+    assert re.search("✗ (pi1.*pi2|pi2.*pi1)", said.text), said.screen
+    assert "ssh-keygen -A" in said.text
 
 
 @fresh(3, powered=False)
@@ -170,7 +172,7 @@ def test_two_nodes_with_one_address_and_then_with_one_name(stage: FreshStage) ->
     written = inventory.read_text()
     inventory.write_text(written.replace("10.77.0.12", "10.77.0.11"))
     said = stage.picluster("up", "--yes", code=2).text
-    assert "nodes.pi2.address: 10.77.0.11 is already used by node pi1" in said
+    assert re.search(r"nodes\.pi2\.address.*10\.77\.0\.11.*pi1", said), said
     inventory.write_text(written)
     for name in ("pi1", "pi2"):
         stage.pi(name).run("sh", "-ec", "echo pi1 >/etc/hostname; hostname pi1; systemctl restart avahi-daemon")
@@ -184,12 +186,12 @@ def test_two_controllers_at_once(stage: FreshStage) -> None:
     prepared(stage)
     wish(stage, "lab-hello")
     with stage.package_lock("pi1"), stage.begun("up", "--yes") as first:
-        assert stage.says(first, r"pi1: .*holds dpkg's lock")
+        assert stage.says(first, "pi1: .*unattended-upgr")
         said = stage.picluster("up", "--yes", code=2).text
-        assert re.search(r"somebody@\S+ \(picluster up\) has been running here since \d\d:\d\d", said), said
+        assert re.search(r"somebody@\S+ \(picluster up\).* \d\d:\d\d", said), said
         # Another machine knows nothing of this one's lock: the node itself refuses.
         (stage.desk / "home.secrets/lock").unlink()
         said = stage.picluster("up", "--yes", code=2).text
-        assert "has been running" in said, said
+        assert re.search(r"✗ pi1.*somebody@.* \d\d:\d\d", said), said
     stage.picluster("up", "--yes")
     is_done(stage)

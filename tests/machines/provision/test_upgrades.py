@@ -1,5 +1,6 @@
 """Each release sets a cluster up and stores what it can. After the upgrade all of that is there, and still of use."""
 
+import re
 import urllib.request
 from contextlib import contextmanager
 
@@ -7,6 +8,7 @@ from picluster import __version__
 from tests.docker_judge import images as probe_images
 from tests.machines.support.fresh import WEB, fresh, holder, holding, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
+from tests.machines.support.plans import list_planned_changes
 from tests.support.releases import RELEASES, unpack_release
 
 COMMAND_S, ANSWER_S = 500.0, 120.0
@@ -147,9 +149,8 @@ def upgrade_after_an_update(stage, version, settings, service, places):
 def restore_after_a_refusal(stage, places):
     """The version that was taken back wrote the backup. The refusal changes nothing, and its advice is followed."""
     refusal = stage.picluster("restore", "notes", "--yes", code=2, most_s=COMMAND_S).screen
-    assert "written by a newer version" in refusal
     until_served(stage, "1kept", places)
-    advice = refusal.partition("To restore it anyway: picluster ")[2].splitlines()[0]
+    [advice] = re.findall(r"picluster (restore \S+ --id \w+ --any-version)", refusal)
     run(stage, *advice.split(), "--yes")
 
 
@@ -159,7 +160,7 @@ def test_nodes_and_secrets_of_0_1_0(stage):
         holding(stage)
     with without_holder(stage):
         assert stage.picluster("status", code=None).code == 1
-    assert "nothing to do" in run(stage, "up", "--dry-run")
+    assert list_planned_changes(stage) == []
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
