@@ -54,7 +54,7 @@ class UnitStep(StrEnum):
     AWAIT_READY = "await-ready"
     WATCH_HEALTH = "watch-health"
     DRAIN = "drain"
-    AWAIT_GUARDS = "await-guards"
+    AWAIT_ACCESS_RULES = "await-guards"
     AWAIT_HANDOVER = "await-handover"
     ALLOW_VPN_NETWORKS = "allow-vpn-networks"
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 EXACT = "$"
 EVERYONE = "everyone"
-"""The value of `users` or `allow` that exempts a path from the guard of the site around it."""
+"""The value of `users` or `allow` that exempts a path from the access rule of the site around it."""
 RESERVED = "reserved"
 """The value of `allow` that closes a path until `picluster services add` brings the program for it."""
 PATH = re.compile(r"(?:/(?!\.\.?(?:[/$]|$))[A-Za-z0-9._~@+-]+)+/?\$?|/\$|")

@@ -16,9 +16,9 @@ from picluster.services.containers.places import GATEWAY
 from picluster.services.links.peers import find_calling_address, get_network
 from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import pihole_page, relay
+from picluster.sites.access_rules import list_routing_rules, list_tcp_rules
 from picluster.sites.backends import Server, list_site_servers
-from picluster.sites.guards import list_routing_rules, list_tcp_rules
-from picluster.sites.settings import GUARDS_CONFIRMED, HTTP_PORTS, OVERVIEW_PAGE, REVERSE_PROXY, Site, Sites
+from picluster.sites.settings import ACCESS_RULES_CONFIRMED, HTTP_PORTS, OVERVIEW_PAGE, REVERSE_PROXY, Site, Sites
 
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
@@ -144,7 +144,7 @@ def render_haproxy_drop_in() -> str:
         "ExecReload=/usr/sbin/haproxy -Ws -f $CONFIG -c -q $EXTRAOPTS",
         f'ExecReload=-/usr/bin/python3 -c "{save_state_program}"',
         "ExecReload=/bin/kill -USR2 $MAINPID",
-        f"ExecStartPre={format_step(UnitStep.AWAIT_GUARDS, REVERSE_PROXY, GUARDS_CONFIRMED)}",
+        f"ExecStartPre={format_step(UnitStep.AWAIT_ACCESS_RULES, REVERSE_PROXY, ACCESS_RULES_CONFIRMED)}",
         f"ExecStop={format_step(UnitStep.AWAIT_HANDOVER)}",
     )
     return "".join(f"{line}\n" for line in lines)
@@ -188,7 +188,8 @@ def render_haproxy_configuration(
 
 
 def _list_bare_address_rules(sites: Sites, downloads: Mapping[str, str]) -> Iterator[str]:
-    """Yield the rules that give requests for the bare address the name of its site, and so that site's guards and paths.
+    """Yield the rules that give requests for the bare address the name of its site, and so that site's access rules and
+    paths.
 
     The reverse proxy's own pages stay at the address.
     """
@@ -201,7 +202,7 @@ def _list_bare_address_rules(sites: Sites, downloads: Mapping[str, str]) -> Iter
 def _add_pihole_site(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:
     """Return the sites plus one for the name pi.hole, if the reverse proxy shares Pi-hole's address.
 
-    Nothing is added if that site exists, or if it would lead past the guard of another site.
+    Nothing is added if that site exists, or if it would lead past the access rule of another site.
     """
     for service, pihole_address, port in pihole_page.list_pihole_pages(inventory):
         is_guarded = any(site.is_guarded and (site.service, site.port) == (service.name, port) for site in sites.sites)

@@ -17,10 +17,10 @@ from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import relay
+from picluster.sites.access_keys import check_access_rules, read_path_and_access_rules
 from picluster.sites.acme.section import build_certificates_service, read_domains
 from picluster.sites.backends import agent_port, list_candidates_with_data, list_site_servers
 from picluster.sites.dns_records import add_site_dns_records
-from picluster.sites.guard_keys import check_guards, read_path_and_guards
 from picluster.sites.haproxy import (
     CERTIFICATES,
     CONFIGURATION,
@@ -52,11 +52,11 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
     """
     sites_table, sections = root.domain_sections("sites", EXAMPLE, with_paths=True)
     sites_by_key = {
-        key: read_path_and_guards(site, section)
+        key: read_path_and_access_rules(site, section)
         for key, section in sections.items()
         if (site := _read_site(key, section, inventory))
     }
-    check_guards(sites_by_key, sections, inventory)
+    check_access_rules(sites_by_key, sections, inventory)
     http_names = (split_site_key(key)[0] for key, section in sections.items() if "listen" not in section)
     domains = read_domains(root, list(dict.fromkeys(http_names)))
     if not sections:

@@ -71,7 +71,7 @@ class SiteOutages:
 def _is_starting_or_stopping(report: ServiceNodeView) -> bool:
     if report.find_reason(Code.PORT_SILENT):
         return report.for_s < SLOW_START_S
-    return report.state in CHANGING_STATES and not report.find_reason(Code.GUARDS_UNCONFIRMED)
+    return report.state in CHANGING_STATES and not report.find_reason(Code.ACCESS_RULES_UNCONFIRMED)
 
 
 def _is_stopped_by_owner(view: ServiceView) -> bool:

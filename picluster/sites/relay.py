@@ -54,7 +54,7 @@ def limit_old_key(key_file_text: str, now_s: float) -> str:
 
 
 def list_arrival_rules(address: IPAddress) -> tuple[str, ...]:
-    """Return the HAProxy rules that recognize a relayed request and restore its visitor; they precede all guards."""
+    """Return the HAProxy rules that recognize a relayed request and restore its visitor; they precede all access rules."""
     return (
         f"acl at_sites_address dst {address}",
         f"http-request set-var(txn.has_key) req.hdr({HEADER},1),map({KEY_FILE})",
@@ -113,7 +113,7 @@ def format_probe_rule(site: Site) -> str:
 def format_probe_backend(inventory: Inventory, site: Site) -> str:
     """Return the HAProxy backend through which a drill tests whether a site's program accepts connections.
 
-    No guard applies to it, so the request is a fixed one, and the program's answer is dropped.
+    No access rule applies to it, so the request is a fixed one, and the program's answer is dropped.
     """
     return f"""
 backend _probe:{site.backend}

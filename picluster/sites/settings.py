@@ -14,8 +14,8 @@ DROP_IN = f"/etc/systemd/system/{UNIT}.d/sites.conf"
 HTTP_PORTS = (80, 443)
 OVERVIEW_PAGE = "sites.html"
 """The path at which the bare address lists the sites, also if a site has that address."""
-GUARDS_CONFIRMED = "/run/picluster/guards-confirmed"
-"""The file without which the reverse proxy does not start (`picluster.sites.missed_guards`)."""
+ACCESS_RULES_CONFIRMED = "/run/picluster/guards-confirmed"
+"""The file without which the reverse proxy does not start (`picluster.sites.missed_access_rules`)."""
 
 
 @frozen_dataclass

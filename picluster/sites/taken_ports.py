@@ -22,7 +22,7 @@ from picluster.provision.restarts import ENABLED_STATES, MISSING_UNIT, RUNNING
 from picluster.services.install.desired_services import PART
 from picluster.services.install.service_resources import LIST, EverywhereUnit, get_installed_entries, unit_entry
 from picluster.sites.haproxy import list_bound_addresses
-from picluster.sites.settings import DROP_IN, GUARDS_CONFIRMED, HTTP_PORTS, REVERSE_PROXY, UNIT, Sites
+from picluster.sites.settings import ACCESS_RULES_CONFIRMED, DROP_IN, HTTP_PORTS, REVERSE_PROXY, UNIT, Sites
 
 STAMP = ports_stamp_name(REVERSE_PROXY)
 ALL_ADDRESSES = ("0.0.0.0", "*", "[::]")  # noqa: S104  as ss writes them
@@ -139,7 +139,8 @@ class TakenPorts:
 
 @frozen_dataclass
 class ConfirmedGuards:
-    """Lets a reverse proxy start that learns in this run to wait for current guards. Later the companion decides that."""
+    """Lets a reverse proxy start that learns in this run to wait for current access rules. Later the companion decides
+    that."""
 
     @property
     def question(self) -> FactsQuery:
@@ -147,8 +148,8 @@ class ConfirmedGuards:
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         drop_in = facts.files.get(DROP_IN)
-        if GUARDS_CONFIRMED.encode() not in ((drop_in and drop_in.content) or b""):
-            step = steps.Run("install", "-D", "--mode=644", "/dev/null", GUARDS_CONFIRMED)
+        if ACCESS_RULES_CONFIRMED.encode() not in ((drop_in and drop_in.content) or b""):
+            step = steps.Run("install", "-D", "--mode=644", "/dev/null", ACCESS_RULES_CONFIRMED)
             yield Change(PART, "reverse proxy", "may start with these access rules", (step,))
 
 

@@ -21,11 +21,11 @@ from picluster.services.health.called_ports import add_called_ports
 from picluster.services.worker import check_called_ports
 from picluster.sites.backends import agent_port, host_name, list_site_calls
 from picluster.sites.haproxy import NAMES_PORT
-from picluster.sites.missed_guards import GuardWatch
+from picluster.sites.missed_access_rules import AccessRuleWatch
 from picluster.sites.node_dns import answer_dns_query
 from picluster.sites.outages import SiteOutages
 from picluster.sites.readiness import LEAVING, READY, choose_agent_check_reply
-from picluster.sites.settings import GUARDS_CONFIRMED, REVERSE_PROXY, Sites
+from picluster.sites.settings import ACCESS_RULES_CONFIRMED, REVERSE_PROXY, Sites
 
 STEADY_S = 60.0
 BACKENDS_S = 5.0
@@ -43,7 +43,7 @@ def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionP
             yield CompanionPart("site ports", partial(check_called_ports, called_services, agent))
         reverse_proxies = (service for service in place.inventory.services if service.answers_at)
         if any(place.node in place.inventory.candidates(reverse_proxy) for reverse_proxy in reverse_proxies):
-            yield CompanionPart("guards", partial(confirm_guards, place.node.name, agent))
+            yield CompanionPart("guards", partial(confirm_access_rules, place.node.name, agent))
             yield CompanionPart("backends", partial(report_down_sites, place, sites, agent))
 
 
@@ -68,9 +68,9 @@ def report_down_sites(place: NodeSettings, sites: Sites, agent: AgentClient) -> 
         agent.wait(pause_s - CACHE_S)
 
 
-def confirm_guards(node: str, agent: AgentClient, file: Path = Path(GUARDS_CONFIRMED)) -> None:
-    """Let the reverse proxy start when its guards are current, and stop it if the node returns with old ones."""
-    watch = GuardWatch(node)
+def confirm_access_rules(node: str, agent: AgentClient, file: Path = Path(ACCESS_RULES_CONFIRMED)) -> None:
+    """Let the reverse proxy start when its access rules are current, and stop it if the node returns with old ones."""
+    watch = AccessRuleWatch(node)
     has_to_stop = False
     while not agent.ended:
         was_confirmed = file.exists()

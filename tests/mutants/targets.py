@@ -166,7 +166,7 @@ TARGETS = {
     ),
     "sites": Target(
         "sites/acme/rules sites/acme/daemon/renewer.py sites/readiness.py sites/system/front_door_drain.py "
-        "services/install/draining.py sites/missed_guards.py sites/outages.py",
+        "services/install/draining.py sites/missed_access_rules.py sites/outages.py",
         "sites sites/acme",
         "sites/test_reverse_proxy.py sites/test_proxying.py",
     ),

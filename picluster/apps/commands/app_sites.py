@@ -110,8 +110,8 @@ class AppSites:
     def _choose_routes(self, routes: Sequence[Route], answers: Sequence[str]) -> Iterator[Route]:
         """Yield a route for each site that the owner has named, and the app's other routes as closed.
 
-        Naming a route is the owner's consent to open it. A new name gets the paths and guards of the app's first name, and
-        these copies are added to the plan's routes. Raises PiclusterError for an invalid name. `answers` are the named
+        Naming a route is the owner's consent to open it. A new name gets the paths and access rules of the app's first name,
+        and these copies are added to the plan's routes. Raises PiclusterError for an invalid name. `answers` are the named
         sites, each a host name with an optional path; `NO_SITE` among them is ignored.
         """
         names_and_paths = [(name.lower(), path) for name, path in map(split_site_key, answers) if name.lower() != NO_SITE]
@@ -205,7 +205,7 @@ class AppSites:
         )
 
 
-def has_guards(route: Route) -> bool:
+def has_access_rules(route: Route) -> bool:
     """Return whether the route has a login, or lets in only certain addresses."""
     return bool(route.access.login) or route.access.allow is not None
 
@@ -213,7 +213,7 @@ def has_guards(route: Route) -> bool:
 def warn_of_unread_proxy(routes: Sequence[Route]) -> str:
     """Return one warning that the sites for these routes may lack a login that the proxy's own settings have.
 
-    The routes have to belong to one kind of proxy, and either all or none of them have guards.
+    The routes have to belong to one kind of proxy, and either all or none of them have access rules.
     """
     first_route = routes[0]
     if len(routes) == 1:
@@ -222,7 +222,7 @@ def warn_of_unread_proxy(routes: Sequence[Route]) -> str:
     else:
         guarded_state = "have only the access rules from their labels"
         fix = 'If they require a login for a site, add users to its [sites."NAME"] before picluster up'
-    state = guarded_state if has_guards(first_route) else "will be open to your whole network"
+    state = guarded_state if has_access_rules(first_route) else "will be open to your whole network"
     return (
         f"! {', '.join(route.key for route in routes)} {state}, and {first_route.proxy}'s own settings were not read. {fix}"
     )

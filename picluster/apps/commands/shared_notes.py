@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.apps.commands.app_sites import has_guards, warn_of_unread_proxy
+from picluster.apps.commands.app_sites import has_access_rules, warn_of_unread_proxy
 from picluster.apps.commands.import_services import DIFFERENT, NOT_CARRIED_OVER, NOT_NEEDED
 from picluster.apps.commands.planned_app import PlannedApp
 from picluster.apps.routes.route import Route
@@ -41,7 +41,7 @@ class GroupedNotes:
             routes = {warn_of_unread_proxy([decision.route]): decision.route for decision in app.sites.decisions}
             for paragraph in join_paragraphs(app.notes):
                 if route := routes.get(paragraph):
-                    kind = f"{'restricted' if has_guards(route) else 'open'} routes of {route.proxy}"
+                    kind = f"{'restricted' if has_access_rules(route) else 'open'} routes of {route.proxy}"
                     self._add_note(app.name, OTHER, kind).routes.append(route)
                 else:
                     self._add_note(app.name, OTHER, paragraph)

@@ -61,7 +61,7 @@ class SitePlan:
         by_name: dict[str, list[tuple[Route, Keys]]] = {}
         for route, keys in new_sites:
             if route.key not in existing_sites or self._can_replace_site(existing_sites[route.key], route, keys):
-                guarded_route = self._add_owners_guards(route, existing_sites)
+                guarded_route = self._add_owners_access_rules(route, existing_sites)
                 if guarded_route.access.objection:
                     self.decisions.append(close_route(guarded_route))
                 else:
@@ -143,7 +143,7 @@ class SitePlan:
         sites: dict[str, Keys] = {}
         for route, keys in paths:
             https = {"https": True} if route.target and route.target.https else {}
-            sites[route.key] = {**keys, "visitor_address": True, **https, **self._build_guard_keys(route, existing)}
+            sites[route.key] = {**keys, "visitor_address": True, **https, **self._build_access_keys(route, existing)}
         for other_route in self.routes:
             outer_keys = [keys for route, keys in paths if find_outer_key(other_route.key, [route.key])]
             if outer_keys and other_route.key not in {*sites, *existing}:
@@ -174,7 +174,7 @@ class SitePlan:
             self.secrets.setdefault(file, f"{make_password(os.urandom)}\n")
         return tuple((user, str(file)) for user, file in files.items())
 
-    def _add_owners_guards(self, route: Route, existing: Mapping[str, Keys]) -> Route:
+    def _add_owners_access_rules(self, route: Route, existing: Mapping[str, Keys]) -> Route:
         """Return the route with the login and allowed addresses of the site that it replaces.
 
         If it replaces none, it gets those that the owner has added to the site around its path. `existing` has the
@@ -194,25 +194,26 @@ class SitePlan:
         )
         return replace(route, access=route.access.combine(owner_access))
 
-    def _build_guard_keys(self, route: Route, existing: Mapping[str, Keys]) -> Keys:
+    def _build_access_keys(self, route: Route, existing: Mapping[str, Keys]) -> Keys:
         """Return the keys `users`, `allow` and `https_only` of the route's site, and plan its file of users.
 
-        A path has to say explicitly that it does without a guard of a route around it. `existing` has the inventory's sites
-        by key. A replaced site passes on its `https_only`, and its waivers of guards that the route does not set.
+        A path has to say explicitly that it does without an access rule of a route around it. `existing` has the inventory's
+        sites by key. A replaced site passes on its `https_only`, and its waivers of access rules that the route does not
+        set.
         """
         outer_accesses = [other.access for other in self.routes if find_outer_key(route.key, [other.key])]
-        guards: Keys = {key: value for key, value in existing.get(route.key, {}).items() if (key, value) in UNGUARDED}
+        access_rules: Keys = {key: value for key, value in existing.get(route.key, {}).items() if (key, value) in UNGUARDED}
         if login := route.access.login:
-            guards["users"] = self._plan_users_file(login, existing) if login.hashes else login.name
+            access_rules["users"] = self._plan_users_file(login, existing) if login.hashes else login.name
         elif any(access.login for access in outer_accesses):
-            guards["users"] = EVERYONE
+            access_rules["users"] = EVERYONE
         if route.access.allow is not None:
-            guards["allow"] = route.access.format_allow()
+            access_rules["allow"] = route.access.format_allow()
         elif any(access.allow is not None for access in outer_accesses):
-            guards["allow"] = [EVERYONE]
+            access_rules["allow"] = [EVERYONE]
         if route.access.is_https_only or existing.get(route.key, {}).get("https_only"):
-            guards["https_only"] = True
-        return guards
+            access_rules["https_only"] = True
+        return access_rules
 
     def _plan_users_file(self, login: Login, existing: Mapping[str, Keys]) -> str:
         """Return the name of a list with exactly the login's users, planning a new file if needed. No other list is changed.
@@ -269,7 +270,7 @@ def _is_reserved(site: Keys) -> bool:
 
 
 def _read_access(site: Keys) -> Access:
-    """Return the guards of a site of the inventory. Its login has only the name of its list."""
+    """Return the access rules of a site of the inventory. Its login has only the name of its list."""
     users = site.get("users", EVERYONE)
     allow = site.get("allow", [EVERYONE])
     return Access(

@@ -78,8 +78,8 @@ def select_proxy_ports(draft: ServiceDraft, site_ports: Sequence[int]) -> Iterat
 def _publish_route_ports(
     containers: Sequence[LabelledContainer], services: Mapping[str, ServiceDraft], stack: Stack
 ) -> None:
-    """Publish the ports to which an import's proxy labels lead, unless that would bypass a guard, and note the sites to
-    write."""
+    """Publish the ports to which an import's proxy labels lead, unless that would bypass an access rule, and note the sites
+    to write."""
     from picluster.apps.routes.reading import read_routes  # noqa: PLC0415  loading an inventory does not need it
 
     routes = read_routes(containers)

@@ -1,6 +1,6 @@
 """Reads the settings of a Traefik under Docker: its arguments, variables and files.
 
-Whatever cannot be read counts as a guard. The places of files are those of Traefik's `pkg/cli/loader_file.go`.
+Whatever cannot be read counts as an access rule. The places of files are those of Traefik's `pkg/cli/loader_file.go`.
 """
 
 from __future__ import annotations
@@ -77,8 +77,8 @@ def _find_objection(providers: set[str], route_files: Sequence[Settings]) -> str
 def _read_entry_points(settings: Settings, container: OldContainer, machine_address: str) -> Iterator[EntryPoint]:
     """Return Traefik's entry points, each with its options and whether it is open to everybody.
 
-    An entry point counts as a guard if it is not published, or only at one address, or beside the usual ports. A port at
-    `machine_address`, the Docker host's own, counts like one on all addresses.
+    An entry point counts as an access rule if it is not published, or only at one address, or beside the usual ports. A port
+    at `machine_address`, the Docker host's own, counts like one on all addresses.
     """
     entry_points = group_options(settings, "entrypoints") or {"http": {"address": ":80"}}
     open_ports: dict[str, set[int]] = {}

@@ -51,7 +51,7 @@ class RouteDecision:
 
     @property
     def needs_attention(self) -> bool:
-        """Whether there is more to say than that the route moves with its app, and with all of its guards."""
+        """Whether there is more to say than that the route moves with its app, and with all of its access rules."""
         has_remark = self.advice or self.password_files or self.locked_users or self.route.access.lost_effects
         return self.outcome is not RouteOutcome.MOVES or bool(has_remark)
 
@@ -59,7 +59,7 @@ class RouteDecision:
         return ". ".join(filter(None, (self._describe_outcome(), self.advice)))
 
     def _describe_outcome(self) -> str:
-        """Return a sentence that says which site the route becomes and with which guards, or why it becomes none."""
+        """Return a sentence that says which site the route becomes and with which access rules, or why it becomes none."""
         access = self.route.access
         if self.outcome is RouteOutcome.CLOSED:
             return f"{self.route.key} cannot become a site because {access.objection}"

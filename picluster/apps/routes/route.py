@@ -137,8 +137,8 @@ class Route:
 
 
 def merge_routes(routes: Sequence[Route]) -> Route:
-    """Return one route for several ways to the same name and path. It has the guards of all, and is closed if their targets
-    differ."""
+    """Return one route for several ways to the same name and path. It has the access rules of all, and is closed if their
+    targets differ."""
     access = Access()
     for route in routes:
         access = access.combine(route.access)

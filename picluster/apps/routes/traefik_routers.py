@@ -38,7 +38,7 @@ class Router:
     """One of Traefik's routers, with its rule parsed."""
 
     route: Route
-    """The target and the guards of the router. The name of this route describes the router."""
+    """The target and the access rules of the router. The name of this route describes the router."""
     protocol: str = "http"
     matches: tuple[Match, ...] = ()
     priority: int = 0
@@ -207,7 +207,8 @@ def _list_tcp_and_udp_routers(source: _Source) -> Iterator[Router]:
 def _find_label_objection(source: _Source) -> str:
     """Return a sentence about the first Traefik label of a container that is not understood, or "" if all are.
 
-    Traefik ignores a container with a misspelled label. It also ignores labels of version 1, but they may mean a guard.
+    Traefik ignores a container with a misspelled label. It also ignores labels of version 1, but they may mean an access
+    rule.
     """
     for label in map(".".join, source.settings if source.container else ()):
         if label.lower().startswith(("http", "tcp", "udp", "frontend")) and not KNOWN_LABEL.fullmatch(label):

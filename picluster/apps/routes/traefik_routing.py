@@ -1,8 +1,8 @@
 """Works out which of Traefik's routers gets the requests for each name and path.
 
 Each entry point has one table of routers for plain HTTP and one for HTTPS, in which the highest priority wins. A site
-guards both alike. So a route has the guards of every router that may win in any table, and needs one that surely wins in a
-table that everybody at home reaches.
+guards both alike. So a route has the access rules of every router that may win in any table, and needs one that surely wins
+in a table that everybody at home reaches.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
 
 
 def _find_route(name: str, path: str, tables: Sequence[_RoutingTable], routers: Sequence[Router]) -> Route:
-    """Return the route for a host name and path, with the guards of every router that may get its requests.
+    """Return the route for a host name and path, with the access rules of every router that may get its requests.
 
     It has an objection unless a router surely gets them in a table that everybody at home reaches.
     """

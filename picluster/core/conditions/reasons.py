@@ -26,7 +26,7 @@ class Code(enum.Enum):
     CARD_FULL = "card-full"
     CARD_DAMAGED = "card-damaged"
     UNREACHABLE = "unreachable"
-    GUARDS_UNCONFIRMED = "guards-unconfirmed"
+    ACCESS_RULES_UNCONFIRMED = "guards-unconfirmed"
     NO_EXECUTOR = "no-executor"
     OUTDATED = "outdated"
     UNTRIED = "untried"
@@ -115,7 +115,7 @@ SENTENCES = {
     Code.CARD_FULL: "its card is full",
     Code.CARD_DAMAGED: "{} is damaged on its card, and picluster up can repair it",
     Code.UNREACHABLE: "a firewall blocks access to {}",
-    Code.GUARDS_UNCONFIRMED: "it may have missed new access rules, so it serves no sites",
+    Code.ACCESS_RULES_UNCONFIRMED: "it may have missed new access rules, so it serves no sites",
     Code.NO_EXECUTOR: "no executor answers on this node",
     Code.OUTDATED: "has missed an update",
     Code.UNTRIED: "its version there has not been tested with its data",

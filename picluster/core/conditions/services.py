@@ -58,7 +58,7 @@ FIXES = {
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.CARD_DAMAGED: ("", ""),
     Code.UNREACHABLE: ("For details", "picluster doctor"),
-    Code.GUARDS_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
+    Code.ACCESS_RULES_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
     Code.LAYER_SUSPECTED: (
         "See its log with picluster logs {container}. To set those files aside and start without them",
         "picluster up --force-recreate {container}",

@@ -26,7 +26,7 @@ def drain(service: str, *ports: str, sleep: Sleep = time.sleep) -> int:
     return 0
 
 
-def await_guards(service: str, confirmation: str, sleep: Sleep = time.sleep) -> int:
+def await_access_rules(service: str, confirmation: str, sleep: Sleep = time.sleep) -> int:
     """Wait for the file which says that the proxy's access rules are current. After a failure, systemd tries again."""
     turn = 0
     while not os.path.exists(confirmation):

@@ -51,7 +51,7 @@ STEPS: dict[UnitStep, Callable[..., int]] = {
     UnitStep.WATCH_LAYERS: lambda: 0,  # the timer of 0.7.0 calls it, until `up` removes that
     UnitStep.TRIM_LOGS: logs.trim_logs,
     UnitStep.DRAIN: reverse_proxy.drain,
-    UnitStep.AWAIT_GUARDS: reverse_proxy.await_guards,
+    UnitStep.AWAIT_ACCESS_RULES: reverse_proxy.await_access_rules,
     UnitStep.AWAIT_HANDOVER: reverse_proxy.await_handover,
 }
 

@@ -66,7 +66,7 @@ def list_service_rules(inventory: Inventory, service: Service, moved_ports: Sequ
             yield LINKS.rule("rewrite", f"ip daddr {old} {selector} {SOURCE} ip daddr set {new}", condition)
             yield LINKS.rule("translate", f"ct original ip daddr {old} ip daddr {new} {selector} dnat to {new}", condition)
         yield from _list_localhost_rules(inventory, service, condition)
-    # Without these, a guard would see the container's own address if its reverse proxy is here, and else that of the node.
+    # Otherwise an access rule sees the container's own address if its reverse proxy is here, and else that of the node.
     for reverse_proxy in (other for other in inventory.services if other.guarded_ports and ":" not in other.answers_at):
         if address := find_calling_address(inventory, service):
             nodes = (str(node.address) for node in inventory.nodes if node.address and node.address.version == 4)

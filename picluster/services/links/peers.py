@@ -78,7 +78,7 @@ def find_held_address(inventory: Inventory, service: Service) -> str:
 
 
 def find_calling_address(inventory: Inventory, service: Service) -> str:
-    """Return the floating address from which the container calls the sites, so that a guard knows it on every node.
+    """Return the floating address from which the container calls the sites, so that an access rule knows it on every node.
 
     There is none for a container that shares the sites' address: it runs beside the reverse proxy, which sees its own
     address.

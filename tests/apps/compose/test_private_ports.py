@@ -5,7 +5,7 @@ import pytest
 from picluster.apps.compose.differences import Difference
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_inventory
-from picluster.sites.guards import list_tcp_rules
+from picluster.sites.access_rules import list_tcp_rules
 from picluster.sites.haproxy import list_bound_addresses
 from picluster.sites.settings import Sites
 from tests.apps.compose.folder import HOME

@@ -1,8 +1,9 @@
-"""HAProxy's rules for the paths of sites, and for their guards: logins and allowed addresses.
+"""HAProxy's rules for the paths of sites, and for their access rules: logins and allowed addresses.
 
 A request is routed by its path as it was sent, and forwarded unchanged. But the program behind a site may take `//Admin` or
-`/%61dmin` for `/admin`. So a guard applies to every spelling of its path, and only the literal spelling of a longer path is
-exempt from it. A name with paths refuses a request with `..`, which would lead out of the path that it was routed by.
+`/%61dmin` for `/admin`. So an access rule applies to every spelling of its path, and only the literal spelling of a longer
+path is exempt from it. A name with paths refuses a request with `..`, which would lead out of the path that it was routed
+by.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ IS_HTTPS = "{ req.hdr(x-forwarded-proto) -m str https }"
 """The proxy has set this header itself, also for a request that another node has passed on."""
 REFUSE = "http-request deny deny_status 400 if"
 CONTAINER_NETWORKS = (IPv4Network(CONTAINERS), IPv4Network("172.16.0.0/12"))
-"""Podman's network and those of Docker. A guard that admits all of either admits every container."""
+"""Podman's network and those of Docker. An access rule that admits all of either admits every container."""
 
 
 def list_routing_rules(sites: Sequence[Site], relayed: Collection[Site] = (), callers: Sequence[str] = ()) -> Iterator[str]:
@@ -35,7 +36,7 @@ def list_routing_rules(sites: Sequence[Site], relayed: Collection[Site] = (), ca
         paths = [site for site in sites if site.name == name]
         if any(site.is_guarded for site in sites):
             yield f"{REFUSE} {_format_host_condition(name)} {{ req.hdr_cnt(host) gt 1 }}"
-        yield from _list_guard_rules(name, paths, callers)
+        yield from _list_access_rules(name, paths, callers)
     for site in sorted(sites, key=lambda site: -len(site.path)):
         condition = f"{_format_host_condition(site.name)} {_format_path_condition(site.path)}".rstrip()
         if site in relayed:
@@ -64,7 +65,7 @@ def _sort_sources(allow: Sequence[str], callers: Sequence[str]) -> tuple[Sequenc
     return allow, [address for address, host in hosts.items() if host not in networks and any(map(host.subnet_of, networks))]
 
 
-def _list_guard_rules(name: str, sites: Sequence[Site], callers: Sequence[str]) -> Iterator[str]:
+def _list_access_rules(name: str, sites: Sequence[Site], callers: Sequence[str]) -> Iterator[str]:
     """Yield the HAProxy rules that enforce `allow`, `https_only` and logins for the sites of one host name."""
     if any(site.path for site in sites):
         yield from _list_spelling_rules(_format_host_condition(name))

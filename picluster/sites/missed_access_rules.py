@@ -1,7 +1,7 @@
-"""Decides whether this node's reverse proxy may serve, although the sites may have got new guards while the node was away.
+"""Decides whether this node's reverse proxy may serve, although it may have missed new access rules while it was away.
 
-After a boot, the proxy starts only when `GUARDS_CONFIRMED` exists. The companion creates it once a majority has reported no
-newer version of the proxy.
+After a boot, the proxy starts only when `ACCESS_RULES_CONFIRMED` exists. The companion creates it once a majority has
+reported no newer version of the proxy.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ FRESH_S = 10.0
 UNHEARD_STATES = (NodeState.SILENT, NodeState.LEFT)
 
 
-def judge_guards(snapshot: ClusterSnapshot, node: str, together_s: float) -> bool | None:
+def judge_access_rules(snapshot: ClusterSnapshot, node: str, together_s: float) -> bool | None:
     """Return whether the node has the newest proxy that the cluster knows, or None if that cannot be told yet.
 
     `together_s` is for how long it has had a majority.
@@ -44,7 +44,7 @@ def judge_guards(snapshot: ClusterSnapshot, node: str, together_s: float) -> boo
     return True
 
 
-class GuardWatch:
+class AccessRuleWatch:
     """Follows a node's returns to the cluster. While it is there, a newer proxy elsewhere is only an `up` under way."""
 
     def __init__(self, node: str) -> None:
@@ -59,7 +59,7 @@ class GuardWatch:
         self._alone_since_s = None if snapshot.quorum.is_held else self._alone_since_s or now_s
         self._together_since_s = (self._together_since_s or now_s) if snapshot.quorum.is_held else None
         together_s = now_s - (self._together_since_s or now_s)
-        verdict = judge_guards(snapshot, self._node, together_s)
+        verdict = judge_access_rules(snapshot, self._node, together_s)
         if verdict is None or (is_confirmed and not self.has_been_away):
             return is_confirmed
         self.has_been_away &= verdict and together_s < FRESH_S

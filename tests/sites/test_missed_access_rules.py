@@ -4,7 +4,7 @@ import pytest
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.snapshot import QuorumView
-from picluster.sites.missed_guards import AWAY_S, REPORTING_S, GuardWatch, judge_guards
+from picluster.sites.missed_access_rules import AWAY_S, REPORTING_S, AccessRuleWatch, judge_access_rules
 from picluster.sites.settings import REVERSE_PROXY
 from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, cluster, everywhere
 
@@ -33,16 +33,16 @@ OUTDATED = reverse_proxies((RUNNING, Code.OUTDATED))
     ],
 )
 def test_the_verdict_waits_for_a_majority_and_its_versions(snapshot, verdict):
-    assert judge_guards(snapshot, "pi1", 0) is verdict
+    assert judge_access_rules(snapshot, "pi1", 0) is verdict
 
 
 def test_a_node_that_never_reports_is_not_waited_for():
-    assert judge_guards(reverse_proxies(RUNNING, None), "pi1", REPORTING_S)
+    assert judge_access_rules(reverse_proxies(RUNNING, None), "pi1", REPORTING_S)
 
 
 @pytest.mark.parametrize(("away_s", "goes_on"), [(AWAY_S - 1, True), (AWAY_S + 1, False)])
 def test_a_proxy_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, goes_on):
-    watch = GuardWatch("pi1")
+    watch = AccessRuleWatch("pi1")
     assert watch.decide(1, OUTDATED, is_confirmed=True), "an up is under way"
     assert watch.decide(2, reverse_proxies(quorum=ALONE), is_confirmed=True)
     assert watch.decide(2 + away_s, CURRENT, is_confirmed=True), "the others' reports are still the old ones"

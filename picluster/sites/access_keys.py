@@ -16,7 +16,7 @@ from picluster.sites.settings import Site
 ALLOW_EXAMPLE = '["192.168.1.0/24"]'
 
 
-def read_path_and_guards(site: Site, section: Table) -> Site:
+def read_path_and_access_rules(site: Site, section: Table) -> Site:
     """Return the site with its path split off its name, and with `users`, `allow` and `https_only` from its section."""
     name, path = split_site_key(site.name)
     if not is_site_path(path):
@@ -53,7 +53,7 @@ def _read_allow(section: Table) -> tuple[str, ...] | None:
     return tuple(networks)
 
 
-def check_guards(sites: Mapping[str, Site], sections: Mapping[str, Table], inventory: Inventory) -> None:
+def check_access_rules(sites: Mapping[str, Site], sections: Mapping[str, Table], inventory: Inventory) -> None:
     """Record a mistake for each path that would silently drop its site's login or `allow`, and warn of ways around these.
 
     `sites` and `sections` are both by site key. `sections` are the sites' tables in the inventory, and get the findings.
