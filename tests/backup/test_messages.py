@@ -4,9 +4,13 @@ import pytest
 
 from picluster.backup.commands import backup
 from picluster.backup.commands.over_ssh import NodeOutputPrinter
+from picluster.backup.system.data_stamps import DataStamps
+from picluster.backup.versions import Version, VolumeContent
 from picluster.errors import BackupError
 from picluster.inventory import load
+from picluster.provision import versions
 from picluster.provision.nodes.progress import Progress, ProgressKind
+from picluster.provision.remote.node import Node
 
 INVENTORY = '[cluster]\nname = "home"\n[nodes.pi1]\n[addresses.web]\naddress = "192.0.2.50"\n'
 
@@ -29,3 +33,17 @@ def test_a_refusal_in_the_last_line_is_left_to_the_error(capsys, lines, shown_co
     for line in lines:
         printer.handle_progress(Progress("pi1", ProgressKind.OUTPUT, line))
     assert capsys.readouterr().err.splitlines() == [f"pi1: {line}" for line in lines[:shown_count]]
+
+
+def test_a_backup_of_a_later_version_is_refused_with_the_command_that_restores_it(tmp_path):
+    [service] = load(f'{INVENTORY}[services.notes]\nunit = "notes.service"\naddress = "web"\n', "home.toml").services
+    node = Node(str(tmp_path))
+    installed = versions.Version(1, "digest", parts=(versions.VersionPart("notes", "first", versions.PartKind.IMAGE),))
+    node.state_path("stamps").mkdir(parents=True)
+    (node.state_path("stamps") / versions.stamp_name("notes")).write_text(installed.to_stamp_text())
+    content = VolumeContent("/srv/notes", images=("second",), earlier_images=("first",))
+    version = Version("a" * 64, "notes", 0.0, (content.path,), contents=(content,))
+    stamps = DataStamps(node, lambda _volume: "")
+    with pytest.raises(BackupError, match=r"written by a newer version .* restore notes --id a{8} --any-version$"):
+        stamps.check_restore(service, version)
+    stamps.check_restore(service, version, is_agreed=True)

@@ -110,6 +110,18 @@ def test_the_newer_of_older_copy_and_backup_is_taken(backup_age_s, source):
     assert said(left).count(" ago") == (2 if backup_age_s else 1)
 
 
+@pytest.mark.parametrize(
+    ("backup_age_s", "used", "unused"),
+    [
+        (9 * HOUR_S, "it continues with the older copy on pi2", "the backup"),
+        (HOUR_S, "it is restored on pi2 using the backup", "the copy on pi2"),
+    ],
+)
+def test_the_plan_says_which_data_is_used_and_which_is_not(backup_age_s, used, unused):
+    plan = said(found(record=ONLY_PI1, backups=[backup(backup_age_s)], pi2=COPY, pi3=None))
+    assert re.search(rf"diary: {used} from .* Later changes are lost\.\n +not used: {unused} from ", plan), plan
+
+
 @pytest.mark.parametrize(("age_s", "is_named"), [(2 * HOUR_S + 10, False), (9 * HOUR_S, True)])
 def test_a_volume_whose_disk_was_away_is_not_hidden_by_the_date_of_another(age_s, is_named):
     text = TEXT.replace('["diary"]', '["diary", "photos"]') + '[volumes.photos]\nnodes = ["pi1", "pi2"]\nkeep = "10 s"\n'

@@ -163,7 +163,9 @@ def test_no_pi_is_given_up_in_doubt(home_with, doubt):
                 home.pis["pi2"].text = TEXT.replace('"home"', '"office"')
             case "newer inventory":
                 home.pis["pi2"].text = force_voters_in_inventory(TEXT, "", ("pi2",), EPOCH)
-        with pytest.raises(PiclusterError, match=r"^pi[12] "):
+        with pytest.raises(
+            PiclusterError, match="^pi1 is still up: pi2 can hear its heartbeats" if doubt == "heard" else "^pi[12] "
+        ):
             home.recover()
     assert home.questions == []
 

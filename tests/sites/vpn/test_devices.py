@@ -153,4 +153,6 @@ def test_a_refused_plan_restores_the_devices_and_a_failed_node_does_not(server, 
     if words[0] == "add":
         assert (folder / "laptop.conf").exists() != is_refused
     else:
-        assert json.loads(capsys.readouterr().out) == {"name": "phone", "removed": False}
+        said = capsys.readouterr()
+        assert json.loads(said.out) == {"name": "phone", "removed": False}
+        assert ("phone can still connect to any Pi that missed the change" in said.err) != is_refused
