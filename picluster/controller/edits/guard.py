@@ -43,7 +43,7 @@ from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
-from picluster.services.orders.control import change_service_state
+from picluster.services.orders.control import change_service_state, refuse_while_ending
 from picluster.services.orders.mark_storage import store_marks
 
 ANSWER_S = 300.0
@@ -363,13 +363,16 @@ class EditGuard:
     def _start_or_stop_services(self, action: str, names: Sequence[str]) -> None:
         """Start or stop the services through the agents, so that these do not take it for a failure.
 
-        Raises ControlError if the agents refuse, and does nothing if none answers.
+        Raises ControlError if the agents refuse, or if `services run` still uses the data. Does nothing if no agent answers.
         """
         agents = self._connect_to_agents(self.verdict.nodes)
         try:
-            present_services = {view.name for view in agents.fetch_snapshot().services if not view.absence}
+            snapshot = agents.fetch_snapshot()
         except ControlError:
             return
+        present_services = {view.name for view in snapshot.services if not view.absence}
+        if action == "stop":
+            refuse_while_ending(snapshot, present_services.intersection(names))
         for name in (name for name in names if name in present_services):
             if action == "start":  # one may wait for another
                 agents.ask(None, StartService(name))

@@ -178,6 +178,8 @@ class House:
         """`cut` is the node and the step at which its connection breaks."""
         self.failing = None
         """The node and the step that it reports as failed."""
+        self.commands = ()
+        """The nodes on which `services run` has a command for the stopped service."""
         self.app = app
         assert self.up(app).notices == ()
         assert self.runs_on
@@ -227,8 +229,11 @@ class House:
     def snapshot(self):
         names = {pi.service.name for pi in self.pis.values() if pi.service}
         there = tuple(ServiceNodeView(name, ServiceState.RUNNING) for name in NAMES)
+        ending = tuple(ServiceNodeView(name, ServiceState.STOPPING) for name in self.commands)
         views = (
-            ServiceView(name, "", RunMode.ONCE, None, () if name in self.stopped else there, stopped=name in self.stopped)
+            ServiceView(
+                name, "", RunMode.ONCE, None, ending if name in self.stopped else there, stopped=name in self.stopped
+            )
             for name in names
         )
         return ClusterSnapshot("home", "12:00", (), (), QuorumView((), (), 0), services=tuple(views))

@@ -33,3 +33,15 @@ def test_a_service_that_runs_everywhere_is_started_again_if_the_edit_has_stopped
     assert not house.edit(path="/srv/elsewhere").refusals
     assert [pi.enabled for pi in house.pis.values()] == [enabled, [], []]
     assert (house.stopped, house.faults) == (by_hand, [])
+
+
+@pytest.mark.slow
+def test_no_data_moves_while_a_command_of_the_stopped_app_writes_to_it(tmp_path):
+    house = House(tmp_path, App(nodes=("pi1",), keep=""))
+    house.ask(None, {"do": "stop-service", "service": "app"})
+    house.commands = ("pi1",)
+    with pytest.raises(ProvisionError, match=r"a command runs on its data.*\n.*the data has not moved"):
+        house.edit(path="/srv/elsewhere")
+    house.commands = ()
+    assert not house.edit(path="/srv/elsewhere").refusals
+    assert (house.stopped, house.faults) == ({"app"}, [])
