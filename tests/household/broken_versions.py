@@ -5,6 +5,8 @@ from __future__ import annotations
 from tests.household.images import Program
 
 ERROR = "this version is broken"
+CAUGHT = "failed in its rehearsal"
+"""Only the message of `up` tells this from a rollback. A fast test in `test_judge.py` checks that it still does."""
 DATA = {"home-assistant": "/config", "postgres": "/var/lib/postgresql/data"}
 HAS_NETWORK = "busybox ip route | busybox grep -qE '^(default|10.77.0.0/24) '"
 """False in a rehearsal. A container in the network of its Pi has no default route, since the lab gives Pis none."""

@@ -334,7 +334,7 @@ class Player:
         result = yield from self._home.picluster("up", "--yes")
         self._home.registry.publish(program)
         if self._kinds - HARMLESS == {step.kind}:
-            told = (result.code, broken_versions.ERROR in result.output, "failed in its rehearsal" in result.output)
+            told = (result.code, broken_versions.ERROR in result.output, broken_versions.CAUGHT in result.output)
             self._history.broken_updates.append(BrokenUpdate(program.name, start_s, self._now(), *told))
         else:  # the update may have been interrupted, and would be repeated
             self._afterwards += [self._insist("services", "update"), self._insist("up", "--yes")]

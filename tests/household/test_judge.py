@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.household.broken_versions import CAUGHT
 from tests.household.history import (
     Backup,
     BrokenUpdate,
@@ -18,6 +19,7 @@ from tests.household.history import (
 )
 from tests.household.judge import judge
 from tests.household.verdict import summary, timeline
+from tests.services.updates.test_rollout import VERDICTS
 
 RECORDS = range(1, 200)
 
@@ -198,3 +200,7 @@ def test_an_outage_during_an_update_is_a_violation():
 )
 def test_a_broken_update_shows_its_error_and_a_failed_rehearsal_stops_nothing(update, is_fine):
     assert rules(history(broken_updates=[update])) == ([] if is_fine else ["bad update"])
+
+
+def test_the_soak_recognises_an_update_that_its_rehearsal_has_stopped():
+    assert [verdict.name for verdict, (_, _, message) in VERDICTS.items() if CAUGHT in message] == ["REFUSED"]

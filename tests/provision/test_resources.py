@@ -182,6 +182,11 @@ def test_the_host_name_in_all_three_places(name: str, file: str, hosts: str, why
     assert reason(HostName("system", "pi1"), facts) == why
 
 
+def test_a_new_host_name_warns_of_the_old_one() -> None:
+    change = only(HostName("system", "pi1"), Facts(host_name="raspberrypi"))
+    assert change.meaning.endswith("so raspberrypi.local stops resolving")
+
+
 def test_the_time_zone() -> None:
     berlin = TimeZone("system", "Europe/Berlin")
     assert reason(berlin, Facts(time_zone="Europe/Berlin")) == ""

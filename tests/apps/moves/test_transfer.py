@@ -236,3 +236,12 @@ def test_a_write_within_the_same_second_of_the_last_pass_is_noticed(places, monk
     )
     with pytest.raises(PiclusterError, match=r"a\.db differs"):
         transfer.stage(is_last=True)
+
+
+def test_a_disk_that_is_mounted_between_the_passes_ends_the_copy(places, monkeypatch):
+    top, _, transfer = places
+    transfer.stage(is_last=False)
+    mount = shlex.quote(f"/dev/sda1 {top}/old ext4 rw 0 0")
+    replace_program(top, monkeypatch, "cat", f'$real "$@" && if [ "$1" = /proc/self/mounts ]; then echo {mount}; fi')
+    with pytest.raises(PiclusterError, match="/old was mounted or unmounted on old during the copy"):
+        transfer.stage(is_last=True)

@@ -126,3 +126,9 @@ def test_only_an_answer_of_docker_shows_that_the_app_is_stopped(old, tmp_path, a
         return
     with pytest.raises(error, match=words):
         old.measure_paths(["./my data"], ["app"])
+
+
+def test_a_volume_that_docker_mounts_from_elsewhere_is_refused(old, tmp_path):
+    (tmp_path / "opts.json").write_text('{"MountType":"none","MountDevice":"/mnt/ssd"}')
+    with pytest.raises(PiclusterError, match="_data on the old machine holds data only while a container is running"):
+        old.measure_paths([f"{tmp_path}/_data"], ["app"])
