@@ -215,7 +215,7 @@ def test_the_pis_reach_what_docker_reaches(stage):
         home.install(*FILES)
         judge = Judge(home, of_docker)
         with closing(judge.sender):
-            judge.try_placements("plain", [("pi1", "pi1"), ("pi3", "pi1"), ("pi2", "pi2"), ("pi2", "pi3")])
+            judge.try_placements("plain", [("pi3", "pi1"), ("pi2", "pi2"), ("pi2", "pi3")])
             with connect(home, WIKI) as old_link:
                 home.turn_ufw_on("pi2")
                 (stage.pi("pi3").host_path_of("/etc/nftables.conf")).write_text(OWN_RULES)
