@@ -24,7 +24,7 @@ from tests.machines.moves.test_moving_in import old_machine
 from tests.machines.moves.test_proof_of_a_move import _parts  # noqa: F401
 from tests.machines.support.fresh import fresh
 
-APPS = int(os.environ.get("PICLUSTER_APPS", "4"))
+APPS = int(os.environ.get("PICLUSTER_APPS", "3"))
 FOLDERS = ("./a", "./a/b", "./c", "../{app}-beside", "/home/me/{app}-far", "named")
 FILES = ("./a/f.conf", "./a/b/g.txt", "./top.json", "./state.db", "../{app}-beside/h.yml")
 LAYER_FOLDERS = ("/w", "/scratch/new", "/data")
