@@ -120,9 +120,7 @@ def move_files_beside_the_volumes(stage, owner, docker):
 
     variables = (stage.desk / "diary/.env").rename(stage.desk / "elsewhere")
     for line in ("up --yes", "up diary --yes", "upgrade --yes", "key rotate --yes", "recover --yes"):
-        refusal = stage.picluster(*line.split(), code=None, most_s=LONG_S)
-        assert refusal.code, line
-        assert "diary/.env" in refusal.text, line
+        assert "diary/.env" in type_command(line, 2), line
     assert "closed spring" in type_command(READ_ALL)
     variables.rename(stage.desk / "diary/.env")
 
