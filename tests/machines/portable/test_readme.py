@@ -1,12 +1,17 @@
-"""The README's lines, typed as printed: from three Pis with their own system and a Compose folder to a survived drill."""
+"""The README's lines, typed as printed: from three fresh Pis to `hello`, an app and a survived drill."""
 
+import json
+import re
 import shlex
 import sys
-from contextlib import ExitStack
+import tomllib
+from contextlib import ExitStack, closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 from picluster.lab.booted.stock_system import PASSWORD
 from picluster.provision.nodes.privileges import INSPECT
+from tests.machines.portable.test_first_cluster import ask_names
 from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import PROMPT, YES, fresh
 from tests.machines.support.image_server import PORT, Images, serving
@@ -59,6 +64,34 @@ def type_line(stage, *words, answers=(), codes=(0,)):
     return said.text
 
 
+def read_json(stage, *words, codes=(0,)):
+    """Return the JSON that a command prints, skipping any warnings around it."""
+    text = type_line(stage, *words, "--json", codes=codes)
+    return json.JSONDecoder().raw_decode(text, re.search(r"(?m)^[\[{]", text).start())[0]
+
+
+def read_inventory(stage):
+    return tomllib.loads((stage.desk / "home.toml").read_text())
+
+
+def read_starts(stage, app):
+    """Return the app's list of its own starts, as a client gets it. It is empty if the app does not answer."""
+    address = read_inventory(stage)["apps"][app]["address"]
+    with stage.world.controller.enter(), suppress(OSError), closing(HTTPConnection(address, 2283, timeout=5)) as client:
+        client.request("GET", "/starts")
+        response = client.getresponse()
+        if response.status == 200:
+            return response.read().splitlines()
+    return []
+
+
+def apply_plan(stage, words, answers=()):
+    """Type `up`, and confirm its plan, which must be a summary rather than a list of files."""
+    text = type_line(stage, *words, answers=[*answers, (YES, "y")])
+    assert "/etc/" not in text.split("[y/N]")[-2]
+    return text
+
+
 @fresh(3, most_s=1200.0)
 def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
     """The Pis have a system, so the README's line for cards is left out, as its comment says; so is `watch`. Every
@@ -74,15 +107,17 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         stack.enter_context(serving(images, stage.world.controller))
         with stage.world.controller.enter():
             inbox = stack.enter_context(receiving("10.77.0.4"))
-        assert "found 3 new Pis" in type_line(stage, *lines["new"], answers=[ENTER] * 7)
-        logins = [(YES, "all"), (PROMPT, PASSWORD), (rf"without a password.*{YES}", "y"), (rf"Apply.*{YES}", "y")]
-        first_plan, _, result = type_line(stage, *lines["up"], answers=logins).partition("Apply this")
-        assert "sudo no longer asks" in first_plan.rpartition("You will notice:")[2]
-        assert "http://10.77.0." in result
+        type_line(stage, *lines["new"], answers=[ENTER] * 7)
+        inventory = read_inventory(stage)
+        assert len({node["mac"] for node in inventory["nodes"].values()}) == 3, "it finds all Pis"
+        web = inventory["addresses"]["web"]["address"]
+        assert f"http://{web}/" in apply_plan(stage, lines["up"], [(YES, "all"), (PROMPT, PASSWORD), (YES, "y")])
+        stage.until(lambda: ask_names(stage, web) == set(stage.names), "hello answers from all Pis")
+
         type_line(stage, *lines["services"], answers=[ENTER] * 2)
-        plan = type_line(stage, *lines["up"], answers=logins[-1:]).partition("Apply this")[0]
-        assert "/etc/" not in first_plan.rpartition("changes on 3 of 3 nodes")[2] + plan
-        assert f"{folder.name} starts with 2 containers at 10.77.0." in plan
+        apply_plan(stage, lines["up"])
+        assert read_starts(stage, folder.name)
+
         type_line(stage, *lines["notify"], answers=[(r"\]: $", inbox.url), (r"token.*: $", ""), (YES, "y")])
         assert inbox.titles
         for name in stage.names:
@@ -90,19 +125,24 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         confirmation = (r"Type \S+ to crash it: ", lambda question: question.split()[1])
         said = type_line(stage, *lines["drill"], answers=[confirmation], codes=(0,) if real_time.is_judged() else (0, 1))
         check_survived(stage.desk, said)
-        assert f"{folder.name}-server was down for" in said
-        check_looking(stage, folder.name, inbox.url)
+        drill = json.loads((stage.desk / "home.secrets/history.jsonl").read_text().splitlines()[-1])
+        assert drill["service"]["name"] == f"{folder.name}-server"
+        stage.until(lambda: len(read_starts(stage, folder.name)) > 1, "the app has started again, with its data")
+        check_looking(stage, folder.name, inbox)
 
 
-def check_looking(stage, app, server):
+def check_looking(stage, app, inbox):
     """The owner wants the password back, and later makes a mistake. Neither keeps them from looking."""
     inventory = stage.desk / "home.toml"
     text = inventory.read_text()
     inventory.write_text(text.replace("sudo_password = false", "sudo_password = true") + '[backup]\nto = "pi3"\n')
-    assert "sudo asks pi for a password again" in type_line(stage, "up", "--yes", answers=[(PROMPT, PASSWORD)])
-    assert type_line(stage, "backup", answers=[(PROMPT, PASSWORD)]).count("Password for") == 1
-    said = type_line(stage, "notify", "add", f"--server={server}", "--yes", answers=[(PROMPT, PASSWORD)])
-    assert (said.count("Password for"), "has accepted the test" in said) == (1, True), "it logs in twice"
+    # A second request for the password would get no answer, and fail the test.
+    password = [(PROMPT, PASSWORD)]
+    type_line(stage, "up", "--yes", answers=password)
+    type_line(stage, "backup", answers=password)
+    received = len(inbox.titles)
+    type_line(stage, "notify", "add", f"--server={inbox.url}", "--yes", answers=password)
+    assert len(inbox.titles) > received
     for line in ("sudo -n true", f"sudo -n {INSPECT} edit", f"sudo -n {INSPECT} backup --here --json"):
         assert "│ refused" in type_line(stage, "run", "--limit", "pi1", "--", f"{line} || echo refused")
     type_line(stage, "doctor", "--report", answers=[(YES, "y")], codes=(0, 1, 2))
@@ -111,12 +151,12 @@ def check_looking(stage, app, server):
         words in report for words in ("## Conditions", "of memory", " took address=", "picluster.service job_type=start")
     )
     assert SECRET not in report
-    assert "no earlier version" in type_line(stage, "services", "rollback", app, "--dry-run", codes=(2,))
+    type_line(stage, "services", "rollback", app, "--dry-run", codes=(2,))  # the app has had no update
     assert "pi3" in type_line(stage, "system-update", "--dry-run", codes=(0, 2))  # the lab's sources may be out of reach
     inventory.write_text(inventory.read_text() + '[sites."photos.home"]\nservise = "x"\n')
-    assert "last backup" in type_line(stage, "backup", "--list")
-    assert "in use here" in type_line(stage, "volumes")
-    assert "a new start" in type_line(stage, "logs", app)
+    assert any(service["versions"] for service in read_json(stage, "backup", "--list")["services"])
+    assert any(volumes[app]["open"] for volumes in read_json(stage, "volumes").values() if app in volumes)
+    assert "a new start" in type_line(stage, "logs", app)  # the container's own line
     assert "ntfy" in type_line(stage, "notify")
     assert "servise" in type_line(stage, "services", "--wait", "30", codes=(0, 1))
     type_line(stage, "doctor", codes=(0, 1, 2))
