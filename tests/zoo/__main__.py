@@ -1,4 +1,4 @@
-"""Plays the story of all apps, or of those that are named, and writes their rows on the page of what was tested."""
+"""Plays the story of all apps, or of those that are named, and writes their downtimes on the page of benchmarks."""
 
 import json
 import os
@@ -8,21 +8,22 @@ import sys
 import tempfile
 from pathlib import Path
 
+from picluster import __version__
 from tests.zoo.apps import APPS
 from tests.zoo.story import RESULTS
 
-PAGE = Path(__file__).parents[2] / "docs/project/tested.md"
-STEPS = ("add", "use", "rehearse", "power_cut", "update", "restore", "remove")
-HEAD = f"| app | {' | '.join(STEPS).replace('_', ' ')} |\n|{'---|' * (len(STEPS) + 1)}\n"
+PAGE = Path(__file__).parents[2] / "docs/project/benchmarks.md"
 
 
-def with_rows(page, results):
-    """Other apps keep theirs."""
-    before, head, rest = page.partition(HEAD)
-    old = re.match(r"(\|.*\n)*", rest)[0]
-    rows = {line.split()[1]: line for line in old.splitlines(keepends=True)}
-    rows |= {name: f"| {name} | {' | '.join(row.get(step, '') for step in STEPS)} |\n" for name, row in results.items()}
-    return before + head + "".join(rows[name] for name in APPS if name in rows) + rest.removeprefix(old)
+def with_downtimes(page, results):
+    """Replace the rows of the apps whose takeover was measured. Other apps keep theirs."""
+    for name, steps in results.items():
+        if times := re.findall(r"[\d.]+ s", steps.get("power_cut", "")):
+            row = f"| {name} | {' | '.join(times)} | `zoo` | {__version__} |"
+            page, count = re.subn(rf"(?m)^\| {name} \|.*`zoo`.*$", row, page)
+            if not count:
+                print(f"add this row to {PAGE}: {row}")
+    return page
 
 
 def main(labs, *names):
@@ -33,7 +34,9 @@ def main(labs, *names):
         command = [sys.executable, "-m", "pytest", "-m", "machine", "--no-skips", "-n", labs, *tests]
         code = subprocess.run(command, env=os.environ | {RESULTS: folder}, check=False).returncode
         results = {file.name: json.loads(file.read_text()) for file in Path(folder).iterdir()}
-    PAGE.write_text(with_rows(PAGE.read_text(), results))
+    for name, steps in sorted(results.items()):
+        print(f"{name}: {', '.join(f'{step} {result}' for step, result in steps.items())}")
+    PAGE.write_text(with_downtimes(PAGE.read_text(), results))
     return code
 
 
