@@ -1,6 +1,8 @@
 """docs/reference/commands.md is generated from the help texts. After changing one: make expected"""
 
 import re
+from collections import Counter
+from functools import cache
 from pathlib import Path
 
 from picluster.cli.command_line import list_subcommands, load_verb
@@ -20,6 +22,11 @@ Commands find the inventory if the current folder or `inventory/` has just one. 
 `--inventory`, as in `-i home` or `-i ~/pis/home.toml`. That option is not repeated below.
 
 These `services` subcommands also work without the `services` prefix: {", ".join(f"`{name}`" for name in COMPOSE_WORDS)}."""
+COMMON_OPTIONS = """## Common options
+
+A command's usage line shows which of these it accepts. Its other options are described below that line."""
+COMMON_FROM = 5
+"""An option is described only once if at least this many commands have the same help for it."""
 PAGE_NAME = re.compile(r"docs/([a-z]+/[a-z-]+\.md)|hardware\.md")
 
 
@@ -45,15 +52,29 @@ def format_help(text):
     return PAGE_NAME.sub(lambda page: f"[{Path(page[0]).stem}](../{page[1] or '../hardware.md'})", "\n\n".join(paragraphs))
 
 
-def format_option(option):
+def spell_option(option, names):
     value = "" if option.arity is Arity.NONE else describe_value(option).strip("{}")
-    spelling = f"{', '.join(option.names)} {value}".strip()
-    return f"- `{spelling}`: {format_help(option.describe())}"
+    return f"{', '.join(names)} {value}".strip()
+
+
+def format_option(option):
+    return f"- `{spell_option(option, option.names)}`: {format_help(option.describe())}"
+
+
+@cache
+def list_common_lines():
+    options = (option for command in COMMANDS for option in list_explained(command) if option.names)
+    return [line for line, count in Counter(map(format_option, options)).most_common() if count >= COMMON_FROM]
 
 
 def format_command(command):
-    usage = " ".join(["picluster", command, *words_of(declarations_of(command))])
-    return f"Usage: `{usage}`\n\n" + "\n".join(map(format_option, list_explained(command)))
+    usage, lines = ["picluster", command, *words_of(declarations_of(command))], []
+    for option in list_explained(command):
+        if format_option(option) in list_common_lines():
+            usage.append(f"[{spell_option(option, option.names[-1:])}]")
+        else:
+            lines.append(format_option(option))
+    return f"Usage: `{' '.join(usage)}`\n\n" + "\n".join(lines)
 
 
 def format_verb(verb):
@@ -69,7 +90,7 @@ def format_verb(verb):
 
 
 def page():
-    parts = [INTRODUCTION]
+    parts = [INTRODUCTION, COMMON_OPTIONS, "\n".join(list_common_lines())]
     for verb in VERBS:
         if verb in GROUPS:
             parts.append(f"## {GROUPS[verb]}")
@@ -81,7 +102,14 @@ def test_the_page_explains_every_option_under_its_command():
     sections = dict(re.findall(r"^###+ ([^\n]+)\n(.*?)(?=^#|\Z)", page(), re.MULTILINE | re.DOTALL))
     for command in COMMANDS:
         for option in list_explained(command):
-            assert re.search(rf"^- `{', '.join(option.names)}.*`: \S", sections[command], re.MULTILINE), (command, option)
+            is_common = format_option(option) in list_common_lines()
+            pattern = rf"^Usage: .*\[{option.names[-1]}[] ]" if is_common else rf"^- `{', '.join(option.names)}.*`: \S"
+            assert re.search(pattern, sections[command], re.MULTILINE), (command, option)
+
+
+def test_no_two_common_options_have_the_same_name():
+    names = [re.search(r"--[\w-]+", line)[0] for line in list_common_lines()]
+    assert len(set(names)) == len(names)
 
 
 def test_the_page_of_verbs_is_the_programs_own_help(expect):
