@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/reference/commands.md"
 INTRODUCTION = f"""# Commands
 
-This page lists each command's help, as `picluster COMMAND --help` prints it. As a rule, exit code 0 means done or
+This page lists each command's help. `picluster COMMAND --help` has more examples. As a rule, exit code 0 means done or
 healthy, 1 partly done or degraded, and 2 not done or down.
 
 Commands find the inventory if the current folder or `inventory/` has just one. Otherwise name it with `-i` or
@@ -43,12 +43,23 @@ def words_of(declarations):
             yield text if word.is_required else f"[{text}]"
 
 
-def format_help(text):
+def repeats_the_page(line, command):
+    """Return whether the line is an example that the command's summary, an option or a subcommand's section covers."""
+    example = re.match(rf" *(?:sudo )?picluster {command}((?: \S+)*)  ", line)
+    if not example:
+        return False
+    words = example[1].split()
+    return all(word.startswith("-") for word in words) or f"{command} {words[0]}" in COMMANDS
+
+
+def format_help(text, command=None):
     """Turn a help text into Markdown: its examples become code, and the names of pages become links."""
     paragraphs = []
     for paragraph in text.strip("\n").split("\n\n"):
         is_bare_example = re.match(r"(sudo )?picluster .*  ", paragraph)
-        paragraphs.append(re.sub(r"(?m)^", "    ", paragraph) if is_bare_example else paragraph)
+        kept = "\n".join(line for line in paragraph.split("\n") if not (command and repeats_the_page(line, command)))
+        if kept:
+            paragraphs.append(re.sub(r"(?m)^", "    ", kept) if is_bare_example else kept)
     return PAGE_NAME.sub(lambda page: f"[{Path(page[0]).stem}](../{page[1] or '../hardware.md'})", "\n\n".join(paragraphs))
 
 
@@ -79,13 +90,15 @@ def format_command(command):
 
 def format_verb(verb):
     yield f"### {verb}"
-    yield format_help(load_verb(verb)[1])
+    yield format_help(load_verb(verb)[1], verb)
     if verb in COMMANDS:
         yield format_command(verb)
     for name, subcommand in list_subcommands(verb).items():
         if name:
             yield f"#### {verb} {name}"
-            yield format_help(f"{subcommand.summary[0].upper()}{subcommand.summary[1:]}.\n\n{subcommand.details}")
+            yield format_help(
+                f"{subcommand.summary[0].upper()}{subcommand.summary[1:]}.\n\n{subcommand.details}", f"{verb} {name}"
+            )
             yield format_command(f"{verb} {name}")
 
 
