@@ -41,8 +41,7 @@ VERBS = ["new", "image", "up", "watch", "services", "up", "notify", "drill"]
 
 def readme_lines():
     section = README.read_text(encoding="utf-8").split("## On real Pis")[1].split("\n## ")[0]
-    lines = [shlex.split(line, comments=True)[1:] for line in section.splitlines() if line.startswith("    picluster ")]
-    return [words for words in lines if "--from" not in words]  # that alternative needs a Docker: test_moving_in
+    return [shlex.split(line, comments=True)[1:] for line in section.splitlines() if line.startswith("    picluster ")]
 
 
 def test_the_readme_has_the_lines_that_are_typed():
