@@ -25,7 +25,7 @@ These `services` subcommands also work without the `services` prefix: {", ".join
 COMMON_OPTIONS = """## Common options
 
 A command's usage line shows which of these it accepts. Its other options are described below that line."""
-COMMON_FROM = 5
+COMMON_FROM = 3
 """An option is described only once if at least this many commands have the same help for it."""
 PAGE_NAME = re.compile(r"docs/([a-z]+/[a-z-]+\.md)|hardware\.md")
 
@@ -74,8 +74,13 @@ def format_option(option):
 
 @cache
 def list_common_lines():
-    options = (option for command in COMMANDS for option in list_explained(command) if option.names)
-    return [line for line, count in Counter(map(format_option, options)).most_common() if count >= COMMON_FROM]
+    """Return the lines of the common options. If an option has several meanings, only the most frequent one is common."""
+    options = [option for command in COMMANDS for option in list_explained(command) if option.names]
+    lines = {}
+    for (name, line), count in Counter((option.names[-1], format_option(option)) for option in options).most_common():
+        if count >= COMMON_FROM:
+            lines.setdefault(name, line)
+    return list(lines.values())
 
 
 def format_command(command):
