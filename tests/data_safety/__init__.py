@@ -5,4 +5,7 @@ home        Pis, disks and a NAS as directories; agents, replicators and program
 oracle      what a program may find. It knows the writes and what was printed, and no mark of picluster
 verbs       the verbs, by picluster's own planners; `todays_verbs` adds the marks of data and `recover`
 search      plays seeds, and shortens a story that has a fault
+
+restic is simulated, and files stand in for extended attributes. Not covered: mirrors, services that run everywhere, and a
+second backup destination.
 """

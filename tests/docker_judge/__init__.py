@@ -7,4 +7,6 @@
     expected.py     where picluster answers otherwise, each time for a reason in `picluster.apps.compose.differences`
 
 `tests/machines/apps/test_as_under_docker.py` has Pis play the story, and asks Docker again in the release check.
+
+Not covered: Podman 4.3, a volume on NFS or SMB, and memory limits where the lab has no control group for them.
 """

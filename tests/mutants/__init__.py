@@ -7,4 +7,6 @@
 
 A mutant that no test notices is a test that is missing, code that nobody needs, or a change that makes no difference.
 In doubt a mutant counts as not noticed. The run fails only if it could not measure, whatever the rate is.
+
+Migration and the old address are among the least well covered targets.
 """

@@ -1,6 +1,8 @@
 """Pis that have lived through a seeded history behave like the same Pis after a reboot, and like a fresh card.
 
 PICLUSTER_SEED repeats a history, PICLUSTER_EVENTS names its events, and PICLUSTER_RELEASE plays it with an earlier release.
+
+Not covered: real Wi-Fi, Podman with firewalld or iptables-legacy, and the routes of a real VPN client in a container.
 """
 
 import os

@@ -1,4 +1,7 @@
-"""A Pi gives its address up and gets it back under each manager of networks, and is never locked out."""
+"""A Pi gives its address up and gets it back under each manager of networks, and is never locked out.
+
+Not covered: the NetworkManager of Raspberry Pi OS and Ubuntu, which keeps its profiles in netplan.
+"""
 
 import subprocess
 import tomllib

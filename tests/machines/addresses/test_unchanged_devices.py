@@ -1,4 +1,7 @@
-"""A device keeps all its settings while an old Pi's apps move, that Pi dies, the router renumbers, and all goes back."""
+"""A device keeps all its settings while an old Pi's apps move, that Pi dies, the router renumbers, and all goes back.
+
+dnsmasq stands in for the router. A real one would see the replies come from another MAC address.
+"""
 
 import re
 import tomllib

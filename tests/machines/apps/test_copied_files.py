@@ -1,4 +1,7 @@
-"""`picluster cp` on booted Pis, and beside `docker cp`."""
+"""`picluster cp` on booted Pis, and beside `docker cp`.
+
+Not covered: `cp` on Windows and macOS.
+"""
 
 import os
 import subprocess

@@ -1,4 +1,7 @@
-"""Real databases get their next major version, and go to a Pi with larger memory pages."""
+"""Real databases get their next major version, and go to a Pi with larger memory pages.
+
+A library simulates the 16 KiB pages.
+"""
 
 import os
 import re

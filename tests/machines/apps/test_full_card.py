@@ -1,4 +1,7 @@
-"""The commands that clean a card work while not even root can write a byte to it."""
+"""The commands that clean a card work while not even root can write a byte to it.
+
+Not covered: a card that is out of inodes.
+"""
 
 import json
 import re

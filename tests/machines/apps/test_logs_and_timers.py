@@ -1,4 +1,7 @@
-"""An app's log and its scheduled commands follow it from Debian 13 to Debian 12, and outlast a power cut."""
+"""An app's log and its scheduled commands follow it from Debian 13 to Debian 12, and outlast a power cut.
+
+Not covered under real systemd: runs that overlap or are interrupted, and an older node that logs to the journal.
+"""
 
 import re
 import time

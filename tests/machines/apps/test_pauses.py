@@ -1,4 +1,7 @@
-"""What only a real kernel, systemd and Podman show of a pause. `tests/lab/simulation/test_pauses.py` has the rules."""
+"""What only a real kernel, systemd and Podman show of a pause. `tests/lab/simulation/test_pauses.py` has the rules.
+
+Not covered: Debian 12, and real nodes with an older release.
+"""
 
 import signal
 import socket

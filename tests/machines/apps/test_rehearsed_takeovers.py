@@ -1,4 +1,7 @@
-"""Successors try the start of apps in advance. An overlay stands in for a NAS, and a file for a processor's features."""
+"""Successors try the start of apps in advance. An overlay stands in for a NAS, and a file for a processor's features.
+
+Not covered: a Pi that runs out of memory during a rehearsal.
+"""
 
 import json
 import re

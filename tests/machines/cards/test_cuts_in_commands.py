@@ -5,6 +5,8 @@
     what had its ✓ is on the cards, and `up` has nothing to fix
 
 `PICLUSTER_SEED` chooses the moments and the Pis; without it, each run draws new ones. `PICLUSTER_ROUNDS` names some rounds.
+
+Not covered: mirrors, and a power cut on the controller or the Docker machine.
 """
 
 import os

@@ -4,6 +4,8 @@
     `up` repairs it, and then the Pi takes the app over with its data
 
 `PICLUSTER_SEED` chooses what happens to each kind; three seeds in a row try all. `PICLUSTER_ROUNDS` names some kinds.
+
+Not covered: single corrupt bytes outside images and volumes.
 """
 
 import os

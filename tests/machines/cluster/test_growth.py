@@ -2,6 +2,8 @@
 
 One Pi has ufw, which allows only SSH. The lab writes the cards in place of `image flash`, and the apps are a busybox that
 notes its starts. The Pis run Debian 12, whose Slurm works with this machine's control groups. PICLUSTER_PIS sets the size.
+
+Not covered: the script of the `hello` page, and MPI, mirrors and certificates behind ufw.
 """
 
 import os

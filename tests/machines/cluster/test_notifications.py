@@ -1,4 +1,7 @@
-"""Notifications on Pis that boot: the daemon in its sandbox, set up by `picluster notify`."""
+"""Notifications on Pis that boot: the daemon in its sandbox, set up by `picluster notify`.
+
+Not covered: Apprise inside that sandbox, and the weekly message about new images.
+"""
 
 import json
 import re

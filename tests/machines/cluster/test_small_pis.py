@@ -1,4 +1,7 @@
-"""A lab that is like a Pi 3, measured by programs on a Pi."""
+"""A lab that is like a Pi 3, measured by programs on a Pi.
+
+Not covered: throttling with cgroup v2, and how well the limits match a real board.
+"""
 
 import os
 import time

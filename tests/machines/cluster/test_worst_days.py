@@ -1,5 +1,8 @@
 """Two clusters live through the days of "Disaster recovery". After the set-up, only commands are typed that picluster has
-named. Each day ends with the data served and a successor ready."""
+named. Each day ends with the data served and a successor ready.
+
+Not covered: mirrors, nodes with a release that lacks `recover`, and the manual's `nmcli` step for static addresses.
+"""
 
 import re
 import shlex

@@ -1,6 +1,8 @@
 """Containers write anywhere. After each step of a seeded history they see what their twins see under a real Docker.
 
 SEED=123 pytest tests/machines/layers/test_as_under_docker.py -m machine -s
+
+Docker has no rollback or restore, so the test replays the earlier steps there.
 """
 
 import json

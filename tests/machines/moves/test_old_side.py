@@ -1,4 +1,7 @@
-"""With the real Docker: what homes run from cron, at boot and in scripts starts no app that has moved."""
+"""With the real Docker: what homes run from cron, at boot and in scripts starts no app that has moved.
+
+No cron daemon runs the lines.
+"""
 
 import json
 import re

@@ -1,4 +1,7 @@
-"""A Pi with a real Docker and a real Traefik becomes one of three by `add` and `up`, dies, and gets its apps back."""
+"""A Pi with a real Docker and a real Traefik becomes one of three by `add` and `up`, dies, and gets its apps back.
+
+Not covered: a link by UDP, and an image with musl.
+"""
 
 import re
 import shlex

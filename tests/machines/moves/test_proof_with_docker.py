@@ -1,4 +1,7 @@
-"""The proof of a move, with real programs under a real Docker. That Docker also plays the Pis, so none is booted."""
+"""The proof of a move, with real programs under a real Docker. That Docker also plays the Pis, so none is booted.
+
+Not covered: an HTTPS route.
+"""
 
 import itertools
 import json

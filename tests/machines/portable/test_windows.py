@@ -1,4 +1,7 @@
-"""The real Python for Windows, under Wine, in a clone as Git for Windows makes it. No Pi takes part."""
+"""The real Python for Windows, under Wine, in a clone as Git for Windows makes it. No Pi takes part.
+
+Not covered: Windows' firewall, SSH agent and package manager, `icacls`, and how the dashboard looks there.
+"""
 
 import json
 import os

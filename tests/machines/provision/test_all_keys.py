@@ -2,6 +2,8 @@
 
 The lab has no disks with serial numbers, kernel with DRBD, Wi-Fi, GPIO pins or certificate authority, so their keys are left
 out.
+
+For `node add`, `node replace` and `recover` with all keys, only the plans are tested.
 """
 
 import json

@@ -1,5 +1,8 @@
 """Cards as picluster writes them, booted: what the inventory says of a Pi is what becomes of it, the controller finds it and
-knows it, and `picluster up` takes it in. Nobody is asked for anything on the way."""
+knows it, and `picluster up` takes it in. Nobody is asked for anything on the way.
+
+Not covered: 4096-byte sectors, rereading the partition table, and Ubuntu's image.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
 """An owner's first hour with a Pi that has LEDs and a button, on an emulated Pi 3 (`tests.machines.support.pi3`). What the
-LEDs show is read from the GPIO controller's registers."""
+LEDs show is read from the GPIO controller's registers.
+
+Not covered: the GPIO chips of the Pi 4 and 5, polarity on real boards, bouncing contacts, and pixel strips.
+"""
 
 import json
 import os

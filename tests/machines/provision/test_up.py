@@ -1,5 +1,8 @@
 """`picluster new`, `up` and `reset` as a new user types them, on fresh cards: from the first login to an address that
-answers, and back to a card on which nothing of it is left."""
+answers, and back to a card on which nothing of it is left.
+
+Not covered on booted Pis: Wi-Fi settings, the hardware watchdog, rpi-swap and `cmdline.txt`.
+"""
 
 from __future__ import annotations
 

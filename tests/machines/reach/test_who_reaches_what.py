@@ -2,6 +2,8 @@
 
 The same apps run first under the real Docker of pi1, then on the Pis: plain, and with ufw on pi2 and hand-written nftables
 rules on pi3. One project stays with Docker. Each caller tries each way, and the two tables are compared.
+
+busybox stands in for the apps and for Docker's proxy. Not covered: UDP and IPv6 through ufw's own rules.
 """
 
 import json

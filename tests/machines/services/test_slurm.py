@@ -1,5 +1,8 @@
 """Slurm and Open MPI on Pis that boot: added by one command, used as their manuals say, and the plug of the controller's Pi
-pulled while jobs run."""
+pulled while jobs run.
+
+Slurm 24.11 with Open MPI 5.0, as in Debian 13, was only tried manually.
+"""
 
 import json
 import time

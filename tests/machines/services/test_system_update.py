@@ -1,4 +1,7 @@
-"""`picluster system-update` with real apt and dpkg, under a broker with data and a DNS server that is asked all the time."""
+"""`picluster system-update` with real apt and dpkg, under a broker with data and a DNS server that is asked all the time.
+
+Not covered: booting a new kernel or firmware, and Ubuntu.
+"""
 
 import json
 import time

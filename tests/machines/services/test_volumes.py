@@ -1,5 +1,8 @@
 """Data moves with its service: a diary that is written all the time, while Pis lose their power and return. One has it on a
-disk, the other one on its card."""
+disk, the other one on its card.
+
+Not covered: a volume that grows during a restore or a migration.
+"""
 
 import json
 import subprocess
