@@ -94,7 +94,7 @@ def test_a_month_brings_no_alarm_and_no_question(stage):
 
         for image in MONTH:
             run_on_pis(image, format_days(image))
-        holder = stage.pi(owner.holder("home"))
+        holder = stage.pi(stage.settled(*services, nodes=PIS, most_s=180.0).services[0].runs_on[0])
         until_copied(stage, holder)
         stage.settled(*services, nodes=PIS, most_s=180.0)
         assert "✓ home" in owner.asks("ps", 0)
