@@ -76,6 +76,13 @@ def test_a_port_that_several_apps_have_belongs_to_the_nearest(tmp_path):
     assert set(list_reached(list_gateway_ports, inventory, "second-web").values()) == {"second"}
 
 
+def test_a_port_of_a_service_on_the_node_is_not_forwarded_to_an_app(tmp_path):
+    clock = '[services.clock]\nunit = "clock.service"\naddress = "clock"\nports = ["8090"]\n'
+    clock += '[addresses.clock]\naddress = "192.168.1.9"\ncandidates = ["pi3"]\n'
+    inventory = write_home(tmp_path, agent=(AGENT, ASKS), hub=(HUB, f'nodes = ["pi1", "pi2"]\n{clock}'))
+    assert list_reached(list_localhost_ports, inventory, "agent") == {514: "hub"}
+
+
 def test_a_port_that_only_a_site_may_use_is_private(tmp_path):
     site = '[addresses.web]\naddress = "192.168.1.9"\n[sites."hub.home"]\nservice = "hub"\nport = 5432'
     beside = (AGENT, f'address = "hub"\n{ASKS}')
