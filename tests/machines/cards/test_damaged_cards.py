@@ -34,7 +34,7 @@ INSTALLED = {
     "app-units": r"/etc/systemd/system/container-.*",
     "app-files": r"/var/lib/picluster/mounts/.*",
     "scripts": r"/usr/local/(libexec|share)/picluster.*",
-    "packet-rules": r"/var/lib/picluster/packet-rules",
+    "packet-rules": r"/var/lib/picluster/(packet-rules|links)",
     "one-module": r"/opt/picluster-\w+/lib/.*\.py",
     "software": r"/opt/picluster-\w+/.*",
     "daemon-units": r"/etc/systemd/system/picluster.*",
