@@ -123,8 +123,8 @@ def a_pi_that_was_off_serves_no_old_guard(home):
     print(f"== the door is back {time.monotonic() - began_s:.0f} s after a blackout", flush=True)
 
 
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_other_pis_witness_the_way_of_a_client(stage):
+@fresh(3, powered=False, prepared=True, most_s=1_200.0)
+def test_other_pis_witness_the_way_of_a_client_and_no_old_guard_is_served(stage):
     with home_of(stage) as home:
         home.install("wiki")
         knocks_are_not_noticed(home)
@@ -132,10 +132,4 @@ def test_other_pis_witness_the_way_of_a_client(stage):
         a_closed_pi_is_a_doubted_successor(home)
         an_app_that_nobody_reaches_moves(home)
         the_last_pi_has_no_check_mark(home)
-
-
-@fresh(3, powered=False, prepared=True, most_s=500.0)
-def test_a_pi_that_was_off_serves_no_old_guard(stage):
-    with home_of(stage) as home:
-        home.install()
         a_pi_that_was_off_serves_no_old_guard(home)
