@@ -113,7 +113,7 @@ def a_pi_that_was_off_serves_no_old_guard(home):
     while time.monotonic() < end_s:
         assert not gets_page(home.device, address, 80, "printer.home"), "pi3 serves the site with its old guard"
         time.sleep(0.05)
-    until_reported(home, "status", lambda status: "pi3" in json.dumps(status["conditions"]), "status names pi3")
+    until_reported(home, "status", lambda status: "guards-unconfirmed" in json.dumps(status), "status says why")
     home.owner.asks("up --yes", 0)
     stage.until(lambda: fetch_status(home.device, address, 80, "printer.home") == 403, "pi3 has the new guard")
     stage.world.cut_all()
