@@ -109,8 +109,9 @@ list_digests() (
 )
 
 # HOST PORT: docker-proxy accepts a connection and closes it if no program listens.
+# `ahosts` resolves as programs do (man 1 getent). `hosts` would first try each search domain for an IPv6 address.
 try_link() {
-    [ "$2" != 0 ] || { timeout 8 getent -s 'files dns' hosts -- "$1" >/dev/null; return; }
+    [ "$2" != 0 ] || { timeout 8 getent -s 'files dns' ahosts -- "$1" >/dev/null; return; }
     timeout 8 bash -c 'exec 3<>"/dev/tcp/$0/$1" && { read -r -n 1 -t 0.5 -u 3; [ $? != 1 ]; }' "$1" "$2"
 }
 

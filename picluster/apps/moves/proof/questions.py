@@ -30,6 +30,7 @@ MAX_PORTS = 16
 """The largest number of ports that are tried for one container, which may have a whole range."""
 NON_HTTP_PORTS = frozenset((53, 139, 445, 502, 514, 601, 1883, 2003, 3306, 5432, 5672, 6379, 6638, 8883, 9100, 11211, 27017))
 """Nothing is sent to these ports. Valkey would log a request as an attack, and a printer would print it."""
+ADDRESS = re.compile(r"[\d.]+|.*:.*")
 HOST_AND_PORT = re.compile(r"(?<![\w.-])([A-Za-z][\w.-]*):(\d{1,5})\b")
 
 
@@ -88,7 +89,7 @@ class Move:
         entrances = list(self._list_route_entrances())
         for part, moving_part in self.parts.items():
             links = {*self._list_named_links(part, ports, first_look), *self._list_open_links(part, first_look)}
-            names = {Endpoint(link.host) for link in links if link.host != moving_part.machine.address}
+            names = {Endpoint(link.host) for link in links if not ADDRESS.fullmatch(link.host)}
             questions[part] = PartQuestions(
                 tuple(self._list_mounts(part)),
                 frozenset(ports[part]),
