@@ -22,6 +22,6 @@ def test_the_job_is_done_and_found_done(tmp_path: Path) -> None:
         (f"{phase}-{NODES}", "") for phase in ("dry-run", "fresh", "again", "dry-again")
     ]
     assert all(one.figures["nodes_s"][0] > 0 for one in found)
-    logs = {one.stem: one.read_text(encoding="utf-8") for one in (tmp_path / "job").glob("*.log")}
-    assert logs["dry-run"].count("\n") > logs["dry-again"].count("\n")
-    assert ("✓" in logs["fresh"], "✓" in logs["again"]) == (True, False)
+    logs = {phase: (tmp_path / "job" / f"{phase}.log").read_text(encoding="utf-8") for phase in ("dry-run", "again")}
+    assert "ballast" in logs["dry-run"]
+    assert logs["again"].count("\n") == 1, "it plans changes again"
