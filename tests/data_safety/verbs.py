@@ -159,8 +159,9 @@ class Verbs:
             for change in GroupVersion(
                 "services", group, {service.name: ServiceContent((), image, True)}, context
             ).plan_changes(facts):
-                self.meanings.append(change.meaning)
-                yield service.name, change.version
+                if change.version:  # the others only record ports
+                    self.meanings.append(change.meaning)
+                    yield service.name, change.version
 
     def _apply(self, pi, inventory, text, changes):
         try:
