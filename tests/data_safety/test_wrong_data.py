@@ -181,3 +181,10 @@ def test_random_stories_have_no_fault(first):
     assert [
         f"seed {seed}: {fault}, {kinds}, {steps}" for seed, fault, kinds, steps in search(range(first, first + 12))
     ] == []
+
+
+@pytest.mark.parametrize("cut", [2, 4, 6])
+@pytest.mark.parametrize("loss", [("die", 1), ("replace_node", 1), ("surge", 0)])
+@pytest.mark.parametrize(("kind", "new_card"), [("copied", 2), ("plain", 2), ("disk", 0), ("disk", 2)])
+def test_recover_ends_an_edit_that_was_interrupted_on_a_new_card(kind, new_card, loss, cut):
+    play((kind,), [("back_up",), ("new_card", new_card), ("move_files", 0), ("cut_up", cut), loss, END], print)

@@ -7,6 +7,7 @@ from picluster.backup.restoring import choose_target_volumes
 from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.versions import VolumeContent
 from picluster.controller.cluster.installed_inventory import find_installed_services
+from picluster.controller.edits.requests import ReleaseUnits
 from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.controller.recovery import procedure
 from picluster.controller.recovery.decision import has_steps
@@ -187,6 +188,10 @@ class Actions:
         self._up(
             [name for name in found.nodes if name not in found.fresh_nodes], (), (*found.silent_nodes, *found.fresh_nodes)
         )
+
+    def drop_journals(self, nodes):
+        for name in nodes:
+            send(self._pi(name), ReleaseUnits("recover", ()))
 
     def write_inventory(self, found, decision):
         copies = [(volume.name, rescue.node) for rescue in decision.rescues_with_work for volume in rescue.new_copies]

@@ -34,6 +34,9 @@ class RecoveryActions(Protocol):
     def finish_edit(self, state: SurvivingState) -> None:
         """Complete an interrupted edit of the inventory, without the nodes that are silent or have a new card."""
 
+    def drop_journals(self, nodes: Sequence[str]) -> None:
+        """Make these nodes forget an interrupted edit."""
+
     def write_inventory(self, state: SurvivingState, decision: RecoveryDecision) -> None:
         """Write the new epoch and copies to the owner's inventory, and push it to the nodes if the epoch is new to them."""
 
@@ -101,10 +104,18 @@ def _run_round(actions: RecoveryActions, previous: RecoveryOutcome | None) -> Re
     }
     outcome.is_agreed = actions.confirm_plan(state, outcome.decision)
     if outcome.is_agreed and state.is_interrupted:
-        actions.finish_edit(state)
+        _end_interrupted_edit(actions, state)
     elif outcome.is_agreed and has_steps(state, outcome.decision):
         _carry_out_decision(actions, outcome)
     return outcome
+
+
+def _end_interrupted_edit(actions: RecoveryActions, state: SurvivingState) -> None:
+    """A new card gets the journal before its first inventory. It takes no part in finishing the edit, so it forgets that."""
+    with_journal = {name for name, holdings in state.nodes.items() if holdings.journal}
+    actions.drop_journals([name for name in state.fresh_nodes if name in with_journal])
+    if with_journal.difference(state.fresh_nodes):
+        actions.finish_edit(state)
 
 
 def _carry_out_decision(actions: RecoveryActions, outcome: RecoveryOutcome) -> None:

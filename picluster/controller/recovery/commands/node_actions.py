@@ -22,6 +22,7 @@ from picluster.controller.cluster.membership import remove_board_identity
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.edits.holdings import runners
 from picluster.controller.edits.outdated_copies import IfOutdated
+from picluster.controller.edits.requests import ReleaseUnits
 from picluster.controller.plan.commands.local_copy import compare_before_recovery
 from picluster.controller.plan.parts import PARTS
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
@@ -135,6 +136,9 @@ class Recovery:
         """Run `up` to complete an interrupted edit, without the nodes that are silent or have a new card."""
         names = [name for name in state.nodes if name not in state.fresh_nodes]
         self._run_up(names, (), frozenset((*state.silent_nodes, *state.fresh_nodes)))
+
+    def drop_journals(self, nodes: Sequence[str]) -> None:
+        run_edit_step(self._session.pool, self._select_nodes(nodes), lambda _node: ReleaseUnits(identify_controller(), ()))
 
     def write_inventory(self, state: SurvivingState, decision: RecoveryDecision) -> None:
         """Write the new voters, epoch and copies to the owner's inventory, forget lost boards, and push it if its epoch is
