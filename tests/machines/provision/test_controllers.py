@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -24,8 +25,7 @@ EPOCHS = r"epoch 2\b\D+ 1\b"
 
 def copied(stage: FreshStage) -> Path:
     """Onto another machine, as `cp -a` or `rsync -a` would: modes stay."""
-    desk = stage.desk.parent / "second"
-    desk.mkdir(mode=0o700)
+    desk = Path(tempfile.mkdtemp(prefix="copy-", dir=stage.desk.parent))
     shutil.copy2(stage.desk / "home.toml", desk)
     shutil.copytree(stage.desk / "home.secrets", desk / "home.secrets")
     return desk
@@ -36,8 +36,7 @@ def wish(desk: Path, package: str) -> None:
     file.write_text(re.sub("^(# )?packages = .*$", f'packages = ["{package}"]', file.read_text(), flags=re.MULTILINE))
 
 
-@founded("pi1", "pi2", "pi3", most_s=200.0)
-def test_whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_work(stage: FreshStage) -> None:
+def whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_work(stage: FreshStage) -> None:
     second = copied(stage)
     with stage.elsewhere(second, BEN):
         # Neither a password nor a question about a host key: the copy knows the nodes, and they know it.
@@ -58,8 +57,7 @@ def test_whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_
     assert all("hello" in stage.pi(name).run("cat", "/usr/share/lab-hello") for name in stage.names)
 
 
-@founded("pi1", "pi2", "pi3", most_s=200.0)
-def test_a_copy_that_has_become_old_changes_nothing(stage: FreshStage) -> None:
+def a_copy_that_has_become_old_changes_nothing(stage: FreshStage) -> None:
     second = copied(stage)
     stage.picluster("node", "remove", "pi3", "--yes")
     files = {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
@@ -70,8 +68,7 @@ def test_a_copy_that_has_become_old_changes_nothing(stage: FreshStage) -> None:
     assert files == {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
 
 
-@founded("pi1", "pi2", "pi3", most_s=200.0)
-def test_a_copy_from_before_another_key_says_so_before_it_brings_the_old_one_back(stage: FreshStage) -> None:
+def a_copy_from_before_another_key_says_so_before_it_brings_the_old_one_back(stage: FreshStage) -> None:
     second = copied(stage)
     stage.picluster("key", "rotate", "--yes")
     with stage.elsewhere(second, BEN):
@@ -119,3 +116,10 @@ def test_another_login_key_takes_the_place_of_one_that_others_may_have(stage: Fr
         (secrets / "controller").rename(stage.desk / "new")
         (secrets / "controller").touch(mode=0o600)
         assert "pi1" in stage.picluster("up", "--yes", code=2).text, "the old one opens nothing any more"
+
+
+@founded("pi1", "pi2", "pi3", most_s=400.0)
+def test_a_copy_of_the_folder_works_until_it_is_out_of_date(stage: FreshStage) -> None:
+    whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_work(stage)
+    a_copy_from_before_another_key_says_so_before_it_brings_the_old_one_back(stage)
+    a_copy_that_has_become_old_changes_nothing(stage)
