@@ -92,8 +92,7 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
 BUTTON = "lights = { button = 25 }"
 
 
-@founded("pi1", "pi2", "pi3")
-def test_an_inventory_change_is_all_that_is_done(stage: FreshStage) -> None:
+def an_inventory_change_is_all_that_is_done(stage: FreshStage) -> None:
     """Cards that carry keys: nobody is asked for anything, from the first login on."""
     inventory = stage.desk / "home.toml"
     text = inventory.read_text()
@@ -127,8 +126,7 @@ def shut_down_by_its_button(stage: FreshStage) -> None:
     stage.until(lambda: first not in stage.world.powered, "it is off")
 
 
-@founded("pi1", "pi2", "pi3")
-def test_a_card_that_was_flashed_again_is_refused_until_it_is_said_that_it_was(stage: FreshStage) -> None:
+def a_card_that_was_flashed_again_is_refused_until_it_is_said_that_it_was(stage: FreshStage) -> None:
     stage.world.flash("pi2", Card(lets_in=card_of(stage, "pi2").lets_in, sudo_asks=False))
     stage.world.boot_all()
     nodes = ask_json(stage, "up", "--yes", code=1)["report"]["nodes"]
@@ -171,8 +169,7 @@ def test_secrets_stay_where_they_belong(stage: FreshStage) -> None:
     assert secrets.stat().st_mode & 0o077 == 0
 
 
-@founded("pi1", "pi2", "pi3")
-def test_the_controller_is_told_nothing_that_a_plan_was_not(stage: FreshStage) -> None:
+def an_edit_during_the_question_is_planned_again(stage: FreshStage) -> None:
     """An inventory that is edited while somebody reads the plan: it is planned again."""
     inventory = stage.desk / "home.toml"
     text = inventory.read_text()
@@ -188,3 +185,10 @@ def test_the_controller_is_told_nothing_that_a_plan_was_not(stage: FreshStage) -
     assert said.count("[y/N]") == 2
     assert all(edit in stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in stage.names)
     assert "Berlin" in stage.pi("pi1").run("readlink", "/etc/localtime")
+
+
+@founded("pi1", "pi2", "pi3", most_s=360.0)
+def test_up_follows_edits_and_a_new_card(stage: FreshStage) -> None:
+    an_edit_during_the_question_is_planned_again(stage)
+    a_card_that_was_flashed_again_is_refused_until_it_is_said_that_it_was(stage)
+    an_inventory_change_is_all_that_is_done(stage)
