@@ -103,8 +103,7 @@ def test_no_command_leaves_anything_for_up_or_applies_an_edit(stage: FreshStage)
     MemberHistory(stage, chance).play(events)
 
 
-@founded("pi1", "pi2", "pi3", most_s=200.0)
-def test_a_controller_that_is_killed_at_any_moment_leaves_what_the_next_run_completes(stage: FreshStage) -> None:
+def a_controller_that_is_killed_at_any_moment_leaves_what_the_next_run_completes(stage: FreshStage) -> None:
     keys = {stage.pi(name).run("cat", KEY) for name in stage.names}
     for cut_s in (0.4, 0.6, 0.8, 1.0, 1.2):
         meanwhile(stage, "key", "rotate", "--yes", cut_s=cut_s)
@@ -124,8 +123,7 @@ def test_a_controller_that_is_killed_at_any_moment_leaves_what_the_next_run_comp
     check_nothing_to_do(stage)
 
 
-@founded("pi1", "pi2", "pi3", most_s=200.0)
-def test_another_card_takes_a_name_over(stage: FreshStage) -> None:
+def another_card_takes_a_name_over(stage: FreshStage) -> None:
     old = stage.host_key("pi2")
     meanwhile(stage, "node", "replace", "pi2", "--yes")
     assert stage.pi("pi2").run("systemctl", "is-active", "picluster", check=False) == "inactive"
@@ -166,8 +164,7 @@ def test_any_box_joins_two_pis_as_their_witness_and_its_vote_counts(stage: Fresh
     stage.until(lambda: holder(stage) not in {"", before}, "the other one takes over, with the vote of the witness")
 
 
-@founded("pi1", "pi2", "pi3")
-def test_standby_active_and_move_reach_a_node_from_the_controller(stage: FreshStage) -> None:
+def standby_active_and_move_reach_a_node_from_the_controller(stage: FreshStage) -> None:
     first = holding(stage)
     stage.picluster("standby", first)
     stage.until(lambda: holder(stage) not in {"", first}, "another one takes over")
@@ -212,3 +209,10 @@ def test_an_upgrade_ends_with_the_first_node_that_does_not_stand_it_and_goes_on_
     assert list_agents(stage) == agents, "none is restarted for the version that it has"
     stage.picluster("reset", "pi1", "--yes", "--force")
     assert stage.pi("pi1").run("systemctl", "--failed", "--no-legend") == "", "the agent ended well before its software went"
+
+
+@founded("pi1", "pi2", "pi3", most_s=480.0)
+def test_a_node_is_steered_replaced_and_removed(stage: FreshStage) -> None:
+    standby_active_and_move_reach_a_node_from_the_controller(stage)
+    another_card_takes_a_name_over(stage)
+    a_controller_that_is_killed_at_any_moment_leaves_what_the_next_run_completes(stage)
