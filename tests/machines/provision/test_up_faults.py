@@ -35,9 +35,7 @@ def wish(stage: FreshStage, *packages: str) -> None:
     inventory.write_text(re.sub("^(# )?packages = .*$", f"packages = [{names}]", inventory.read_text(), flags=re.MULTILINE))
 
 
-@fresh(1, powered=False)
-def test_the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(stage: FreshStage) -> None:
-    prepared(stage)
+def the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(stage: FreshStage) -> None:
     runs = 0
     while True:
         with stage.begun("up", "--yes", "--verbose") as process:
@@ -120,9 +118,7 @@ def test_packages_whose_lock_is_taken_and_packages_that_were_left_half_way(stage
     is_done(stage)
 
 
-@fresh(1, powered=False)
-def test_apt_is_cut_half_way_and_mended_by_the_next_run(stage: FreshStage) -> None:
-    prepared(stage)
+def apt_is_cut_half_way_and_mended_by_the_next_run(stage: FreshStage) -> None:
     wish(stage, "lab-fragile")
     pi = stage.pi("pi1")
     pi.run("touch", "/run/lab-fragile-waits", "/run/lab-fragile-fails")
@@ -181,9 +177,7 @@ def test_two_nodes_with_one_address_and_then_with_one_name(stage: FreshStage) ->
     is_done(stage)
 
 
-@fresh(1, powered=False)
-def test_two_controllers_at_once(stage: FreshStage) -> None:
-    prepared(stage)
+def two_controllers_work_at_once(stage: FreshStage) -> None:
     wish(stage, "lab-hello")
     with stage.package_lock("pi1"), stage.begun("up", "--yes") as first:
         assert stage.says(first, "pi1: .*unattended-upgr")
@@ -195,3 +189,11 @@ def test_two_controllers_at_once(stage: FreshStage) -> None:
         assert re.search(r"✗ pi1.*somebody@.* \d\d:\d\d", said), said
     stage.picluster("up", "--yes")
     is_done(stage)
+
+
+@fresh(1, powered=False, most_s=360.0)
+def test_runs_on_one_pi_are_cut_off_or_meet_another(stage: FreshStage) -> None:
+    prepared(stage)
+    the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(stage)
+    apt_is_cut_half_way_and_mended_by_the_next_run(stage)
+    two_controllers_work_at_once(stage)
