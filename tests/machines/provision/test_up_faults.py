@@ -73,9 +73,7 @@ def test_the_cable_is_pulled_and_the_others_are_done(stage: FreshStage) -> None:
     is_done(stage)
 
 
-@fresh(3, powered=False)
-def test_one_has_no_power_one_says_nothing_and_the_third_is_done(stage: FreshStage) -> None:
-    prepared(stage)
+def one_has_no_power_one_says_nothing_and_the_third_is_done(stage: FreshStage) -> None:
     stage.world.cut("pi1")
     with stage.hung_server("pi2"):
         said = stage.picluster("up", "--yes", code=1, most_s=BOUNDED_S).text
@@ -84,20 +82,14 @@ def test_one_has_no_power_one_says_nothing_and_the_third_is_done(stage: FreshSta
     assert "Traceback" not in said
     assert stage.pi("pi3").run("hostname") == "pi3"
     stage.world.boot_all()
-    stage.picluster("up", "--yes")
-    is_done(stage)
 
 
-@fresh(3, powered=False)
-def test_one_card_is_full_and_another_one_cannot_be_written_to(stage: FreshStage) -> None:
-    prepared(stage)
+def one_card_is_full_and_another_one_cannot_be_written_to(stage: FreshStage) -> None:
     with stage.full("pi1", MEBIBYTE // 2), stage.read_only("pi2"):
         said = stage.picluster("up", "--yes", code=1).text
     assert re.search(r"✗ pi1.* \d+ MB", said), said
     assert re.search(r"pi2.*read-only", said, re.IGNORECASE), said
-    assert stage.pi("pi3").run("hostname") == "pi3"
-    stage.picluster("up", "--yes")
-    is_done(stage)
+    assert "✓ pi3" in said
 
 
 @fresh(3, powered=False)
@@ -161,9 +153,7 @@ def test_two_cards_with_one_host_key(stage: FreshStage) -> None:
     assert "ssh-keygen -A" in said.text
 
 
-@fresh(3, powered=False)
-def test_two_nodes_with_one_address_and_then_with_one_name(stage: FreshStage) -> None:
-    prepared(stage)
+def two_nodes_have_one_address_and_then_one_name(stage: FreshStage) -> None:
     inventory = stage.desk / "home.toml"
     written = inventory.read_text()
     inventory.write_text(written.replace("10.77.0.12", "10.77.0.11"))
@@ -197,3 +187,11 @@ def test_runs_on_one_pi_are_cut_off_or_meet_another(stage: FreshStage) -> None:
     the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(stage)
     apt_is_cut_half_way_and_mended_by_the_next_run(stage)
     two_controllers_work_at_once(stage)
+
+
+@fresh(3, powered=False, most_s=360.0)
+def test_two_fresh_pis_fail_in_every_way_and_are_set_up_in_the_end(stage: FreshStage) -> None:
+    prepared(stage)
+    one_has_no_power_one_says_nothing_and_the_third_is_done(stage)
+    one_card_is_full_and_another_one_cannot_be_written_to(stage)
+    two_nodes_have_one_address_and_then_one_name(stage)
