@@ -100,8 +100,7 @@ def survive_drill(stage: FreshStage, *words: str, meanwhile: Callable[[], None] 
     return drill
 
 
-@founded("pi1", "pi2", "pi3", most_s=240.0)
-def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: FreshStage) -> None:
+def the_holder_is_crashed_by_its_kernel(stage: FreshStage) -> None:
     before = answered(stage, "drill", "--dry-run")
     cut = before["cut"]
     assert before["troubles"] == []
@@ -119,8 +118,7 @@ def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: Fresh
     check_availability(stage, cut, holder)
 
 
-@founded("pi1", "pi2", "pi3", most_s=240.0)
-def test_the_holder_loses_its_power_by_the_device_that_the_inventory_names_and_gets_it_back(stage: FreshStage) -> None:
+def the_holder_loses_its_power_by_the_device_that_the_inventory_names(stage: FreshStage) -> None:
     plugs = Plugs(stage)
     before = answered(stage, "drill", "--dry-run")
     cut = before["cut"]
@@ -161,3 +159,10 @@ def check_availability(stage: FreshStage, cut: str, holder: str) -> None:
     code, said = finished(stage, "availability")
     assert code == 0
     assert re.search(rf"^  {cut} +\S", said, re.MULTILINE), said
+
+
+@founded("pi1", "pi2", "pi3", most_s=400.0)
+def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: FreshStage) -> None:
+    the_holder_is_crashed_by_its_kernel(stage)
+    stage.settled()
+    the_holder_loses_its_power_by_the_device_that_the_inventory_names(stage)
