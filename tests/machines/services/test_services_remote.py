@@ -55,9 +55,7 @@ def list_stopped(stage: FreshStage) -> set[str]:
     return {view["service"] for view in ask_json(stage, "ps", code=1) if view["stopped_by_hand"]}
 
 
-@founded("pi1", "pi2", "pi3", most_s=400.0)
-def test_services_are_steered_by_ssh(stage: FreshStage) -> None:
-    held = serve(stage)
+def services_are_steered_by_ssh(stage: FreshStage, held: str) -> None:
     with stage.begun("services", "logs", "ticks", "-f") as log:
         assert log.stdout is not None
         first_line = next(line for line in log.stdout if " │ " in line)
@@ -82,9 +80,7 @@ def test_services_are_steered_by_ssh(stage: FreshStage) -> None:
     assert (past["ticks"]["outages"], list(past["ticks"]["held_by_s"])) == (2, [held]), "restarted once, and stopped once"
 
 
-@founded("pi1", "pi2", "pi3", most_s=400.0)
-def test_a_broken_file_of_a_service_that_runs_everywhere_is_undone_on_the_first_node(stage: FreshStage) -> None:
-    serve(stage)
+def a_broken_file_of_a_service_that_runs_everywhere_is_undone_on_the_first_node(stage: FreshStage) -> None:
     conf = stage.desk / "pages/conf"
     conf.write_text("broken\n")
     report = json.loads(stage.picluster("up", "--yes", "--only", "services", "--json", code=1).text)["report"]
@@ -129,10 +125,7 @@ def until_running(stage: FreshStage) -> None:
     assert has_run(stage, "ticks")
 
 
-@pytest.mark.rare
-@founded("pi1", "pi2", "pi3", most_s=700.0)
-def test_orders_outlast_power_cuts(stage: FreshStage) -> None:
-    serve(stage)
+def orders_outlast_power_cuts(stage: FreshStage) -> None:
     with stage.full("pi2"), stage.full("pi3"):
         assert "No space left" in stage.picluster("stop", "pages", code=1).text
     assert "✓ pages" in stage.picluster("stop", "pages").text
@@ -172,3 +165,10 @@ def test_a_stop_of_0_5_0_lasts_after_the_upgrade(stage: FreshStage) -> None:
     until_stopped(stage)
     assert not has_run(stage, "ticks")
     assert not has_run(stage, "pages")
+
+
+@founded("pi1", "pi2", "pi3", most_s=900.0)
+def test_services_are_steered_updated_and_stay_stopped(stage: FreshStage) -> None:
+    services_are_steered_by_ssh(stage, serve(stage))
+    a_broken_file_of_a_service_that_runs_everywhere_is_undone_on_the_first_node(stage)
+    orders_outlast_power_cuts(stage)
