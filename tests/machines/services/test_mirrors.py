@@ -1,6 +1,5 @@
 """No write that a program was told is done gets lost, on Pis that mirror their data by DRBD and lose their power."""
 
-import json
 import os
 import subprocess
 import sys
@@ -11,6 +10,7 @@ import pytest
 
 from picluster.core.model.containers import derive_mirror_number
 from tests.loops import loop_device, write_lsblk
+from tests.machines.cluster.reports import ask_json
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.own_kernel import Board, complete, kernel, reporting_journals
 
@@ -224,49 +224,54 @@ def test_no_confirmed_write_is_lost(stage):
         stage.until(lambda: "not permitted" in other.run("sh", "-c", stray), "a write beside the closed volume fails")
 
 
-@pytest.mark.rare
-@fresh(3, powered=False, most_s=900.0)
-def test_a_mirror_follows_the_heartbeats_to_another_link(stage):
+def follows_the_heartbeats_to_another_link(stage, client, writer, other):
     """A second address with a better route stands in for a cable that returns: the old path still works."""
-    writer, other = found(stage)
     cable = "10.77.0.92"
-    with reporting_journals(writer, other), writing(stage) as client:
-        goes_on(stage, client, "it is written", 180.0)
+    client.longest_wait()
+    other.run("ip", "address", "add", f"{cable}/24", "dev", "eth0")
+    other.run("ip", "route", "add", "10.77.0.0/25", "dev", "eth0", "src", cable)
+    show = ("drbdsetup", "show", "diary")
+    stage.until(lambda: cable in other.run(*show) and "cs:Connected" in other.run("cat", "/proc/drbd"), "it moves", 90.0)
+    goes_on(stage, client, "it is written")
+    complete(stage, "diary")
+    checked(client, writer, "the mirror changed its link")
+    for fault in (loses_network, freezes):
+        writer, other = fault(stage, client, writer, other)
         complete(stage, "diary")
-        client.longest_wait()
-        other.run("ip", "address", "add", f"{cable}/24", "dev", "eth0")
-        other.run("ip", "route", "add", "10.77.0.0/25", "dev", "eth0", "src", cable)
-        show = ("drbdsetup", "show", "diary")
-        stage.until(lambda: cable in other.run(*show) and "cs:Connected" in other.run("cat", "/proc/drbd"), "it moves", 90.0)
-        goes_on(stage, client, "it is written")
-        complete(stage, "diary")
-        checked(client, writer, "the mirror changed its link")
-        for fault in (loses_network, freezes):
-            writer, other = fault(stage, client, writer, other)
-            complete(stage, "diary")
+    return writer, other
 
 
-@pytest.mark.rare
-@fresh(3, powered=False, most_s=600.0)
-def test_what_is_written_all_the_time_is_backed_up_as_of_one_moment_and_comes_back(stage):
-    """These boards have control groups of version 2, by which a service is paused."""
-    writer, other = found(stage, '[backup]\nto = "pi3"\n')
-    with reporting_journals(writer, other), writing(stage) as client:
-        goes_on(stage, client, "it is written", 180.0)
-        complete(stage, "diary")
-        before = client.confirmed
-        said = stage.picluster("backup", "--json", most_s=180.0).text
-        [result] = json.loads(said[said.index("{") :])["results"]
-        assert (result["failure"], result["note"]) == ("", ""), "it was paused while its files were read again"
-        after = client.confirmed
-        goes_on(stage, client, "it goes on after its pause")
-        checked(client, writer, "paused for a backup")
-    with reporting_journals(writer, other):
-        print(stage.picluster("restore", "diary", "--yes", most_s=240.0).text)
-        restored = writer.run("cat", f"{DATA}/lines").split()
-    assert before <= len(restored) <= after + 1
+def is_backed_up_as_of_one_moment(stage, client, writer):
+    """Return the possible numbers of lines in the backup. These boards have control groups of version 2, by which a service
+    is paused."""
+    before = client.confirmed
+    [result] = ask_json(stage, "backup", most_s=180.0)["results"]
+    assert (result["failure"], result["note"]) == ("", ""), "it was paused while its files were read again"
+    after = client.confirmed
+    goes_on(stage, client, "it goes on after its pause")
+    checked(client, writer, "paused for a backup")
+    return range(before, after + 2)
+
+
+def is_restored_on_both_nodes(stage, writer, other, counts):
+    print(stage.picluster("restore", "diary", "--yes", most_s=240.0).text)
+    restored = writer.run("cat", f"{DATA}/lines").split()
+    assert len(restored) in counts
     assert restored == [str(number) for number in range(1, len(restored) + 1)]
     stage.picluster("rehearse", "diary", most_s=240.0)
     complete(stage, "diary")
     writer.cut()
     stage.until(lambda: other.run("cat", f"{DATA}/lines", code=None).split() == restored, "the other node has it too", 60.0)
+
+
+@pytest.mark.rare
+@fresh(3, powered=False, most_s=1_200.0)
+def test_a_mirror_changes_its_link_is_backed_up_and_comes_back(stage):
+    writer, other = found(stage, '[backup]\nto = "pi3"\n')
+    with reporting_journals(writer, other):
+        with writing(stage) as client:
+            goes_on(stage, client, "it is written", 180.0)
+            complete(stage, "diary")
+            writer, other = follows_the_heartbeats_to_another_link(stage, client, writer, other)
+            counts = is_backed_up_as_of_one_moment(stage, client, writer)
+        is_restored_on_both_nodes(stage, writer, other, counts)
