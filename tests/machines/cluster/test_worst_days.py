@@ -11,8 +11,6 @@ import subprocess
 import urllib.request
 from contextlib import contextmanager
 
-import pytest
-
 from tests.machines.cluster.reports import ask_json, check_nothing_to_do, parse_json
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, YES, card_of, fresh, new, put_cards_in
@@ -239,6 +237,33 @@ def the_laptop_is_lost(owner, sheet):
     check_nothing_to_do(owner.stage, most_s=LONG_S)
 
 
+def check_up_refuses_the_old_replica(owner):
+    refusals = parse_json(owner.asks("up --yes --json", 2))["plan"]["refusals"]
+    [refusal] = [one for one in refusals if (one["code"], one["subject"]) == ("majority-lost", "diary")]
+    assert "pi1" in refusal["reason"]
+
+
+def two_new_cards_do_not_start_an_app_on_the_old_replica_of_the_third_pi(owner):
+    stage = owner.stage
+    owner.writes("diary", "february", "pi1", "pi3")
+    stage.world.cut("pi1")
+    owner.until_served(diary="february")
+    owner.writes("diary", "march")
+    owner.asks("backup diary", 0)
+    for name in ("pi2", "pi3"):
+        stage.world.cut(name)
+        stage.world.flash(name, card_of(stage, name))
+        stage.world.plug(name)
+        stage.world.wait_for_ssh(name)
+    check_up_refuses_the_old_replica(owner)
+    stage.world.plug("pi1")
+    stage.world.wait_for_ssh("pi1")
+    check_up_refuses_the_old_replica(owner)
+    owner.types("recover")
+    owner.until_served(diary="march", album="photos")
+    owner.asks("up --yes", 0)
+
+
 def everything_is_lost(owner, sheet, images):
     for name in PIS:
         owner.world.cut(name)
@@ -249,7 +274,7 @@ def everything_is_lost(owner, sheet, images):
     for name in PIS:
         owner.flashes(name)
     assert "✗ album" in owner.types("recover", 1)
-    assert owner.note("diary") == "january"
+    assert owner.note("diary") == "march"
     owner.types("services update")
     owner.types("up")
     owner.until_served(album="photos")
@@ -258,12 +283,6 @@ def everything_is_lost(owner, sheet, images):
 
 def list_condition_kinds(stage):
     return [condition["kind"] for condition in ask_json(stage, "status", code=None)["conditions"]]
-
-
-def check_up_refuses_the_old_replica(owner):
-    refusals = parse_json(owner.asks("up --yes --json", 2))["plan"]["refusals"]
-    [refusal] = [one for one in refusals if (one["code"], one["subject"]) == ("majority-lost", "diary")]
-    assert "pi1" in refusal["reason"]
 
 
 def the_router_is_new(owner):
@@ -282,7 +301,7 @@ def the_router_is_new(owner):
     inventory.write_text(inventory.read_text().replace(OLD, NEW))
     owner.types("up")
     owner.network = NEW
-    owner.until_served(diary="january", album="photos")
+    owner.until_served(diary="march", album="photos")
     owner.until_successors_are_ready()
 
 
@@ -312,36 +331,14 @@ def test_the_data_is_served_after_pis_have_died(stage):
         the_newest_copy_dies(owner)
 
 
-@pytest.mark.rare
-@fresh(4, powered=False, prepared=True, most_s=900.0)
-def test_two_new_cards_do_not_start_an_app_on_the_old_replica_of_the_third_pi(stage):
-    with founded_by_an_owner(stage) as (owner, _sheet, _images):
-        owner.writes("diary", "february", "pi1", "pi3")
-        stage.world.cut("pi1")
-        owner.until_served(diary="february")
-        owner.writes("diary", "march")
-        owner.asks("backup diary", 0)
-        for name in ("pi2", "pi3"):
-            stage.world.cut(name)
-            stage.world.flash(name, card_of(stage, name))
-            stage.world.plug(name)
-            stage.world.wait_for_ssh(name)
-        check_up_refuses_the_old_replica(owner)
-        stage.world.plug("pi1")
-        stage.world.wait_for_ssh("pi1")
-        check_up_refuses_the_old_replica(owner)
-        owner.types("recover")
-        owner.until_served(diary="march", album="photos")
-        owner.asks("up --yes", 0)
-
-
-@fresh(4, powered=False, prepared=True, most_s=1_200.0)
+@fresh(4, powered=False, prepared=True, most_s=1_500.0)
 def test_the_data_is_served_after_the_laptop_all_pis_and_the_router_were_lost(stage):
     with founded_by_an_owner(stage) as (owner, sheet, images):
         for desk in ("second", "third"):
             (stage.world.directory / desk).mkdir(mode=0o700)
         with stage.elsewhere(stage.world.directory / "second", "somebody"):
             the_laptop_is_lost(owner, sheet)
+            two_new_cards_do_not_start_an_app_on_the_old_replica_of_the_third_pi(owner)
         with stage.elsewhere(stage.world.directory / "third", "somebody"):
             everything_is_lost(owner, sheet, images)
             the_router_is_new(owner)
