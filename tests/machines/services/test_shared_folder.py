@@ -21,7 +21,8 @@ with open("{FILE}", "a") as lines, open("/run/written", "w") as written:
         print(time.monotonic(), file=written, flush=True)
         time.sleep(0.05)
 """
-CUTS = 10
+CUTS = 4
+"""So each Pi serves again after it has lost its power, and loses it once more."""
 MOST_S = 14.0
 """It takes longer where the new server waits for the locks of Pis that cannot ask for them."""
 
