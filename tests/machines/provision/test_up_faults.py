@@ -89,7 +89,7 @@ def one_card_is_full_and_another_one_cannot_be_written_to(stage: FreshStage) -> 
         said = stage.picluster("up", "--yes", code=1).text
     assert re.search(r"✗ pi1.* \d+ MB", said), said
     assert re.search(r"pi2.*read-only", said, re.IGNORECASE), said
-    assert "✓ pi3" in said
+    assert re.findall(r"✗ (pi\d)  ", said) == ["pi1", "pi2"], said
 
 
 @fresh(3, powered=False)
