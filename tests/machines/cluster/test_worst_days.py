@@ -262,6 +262,8 @@ def two_new_cards_do_not_start_an_app_on_the_old_replica_of_the_third_pi(owner):
     owner.types("recover")
     owner.until_served(diary="march", album="photos")
     owner.asks("up --yes", 0)
+    # Otherwise the newest backup is the one from before the restore, which no recovery takes without a question.
+    owner.types("backup --new-repository")
 
 
 def everything_is_lost(owner, sheet, images):
