@@ -126,12 +126,13 @@ def test_data_moves_and_a_bad_update_stops_at_the_first_pi(stage):
         # The Pi finishes its installation alone, which may take longer than the next run waits for the lock.
         free = ("flock", "--nonblock", "/run/picluster-provision.lock", "echo", "free")
         stage.until(lambda: all(stage.pi(name).run(*free, check=False) for name in stage.names), "apt has ended", 120.0)
+        assert "standby" in states(stage).values()
         assert not any(one["rebooted"] for one in system_update(stage))
         assert set(versions(stage, "dnsmasq").values()) == {2}
         assert "standby" not in states(stage).values()
 
         publish(stage.world, 3, "dnsmasq-base", replaced={"usr/sbin/dnsmasq": "#!/bin/sh\nexit 1\n"})
-        [error] = filter(None, (one["error"] for one in system_update(stage, code=1)))
+        [error] = [one["error"] for one in system_update(stage, code=1) if one["rebooted"]]
         print(f"longest pause of DNS: {asker.longest_ms(since):.0f} ms")
         assert "services logs dns" in error
         assert sorted(versions(stage, "dnsmasq-base").values()) == [2, 2, 3]
