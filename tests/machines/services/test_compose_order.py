@@ -6,6 +6,7 @@ import urllib.request
 import pytest
 
 from picluster.core.model.containers import service_of_unit
+from picluster.lab.booted.hardware import Hardware
 from picluster.services.logs.places import log_path
 from tests.household import images
 from tests.machines.cluster.reports import ask_json, find_successor
@@ -118,8 +119,9 @@ def check_order(pi):
     assert "Traceback" not in pi.run("cat", *(log_path(service_of_unit(unit)) for unit in (migrate, app)))
 
 
-@fresh(3, powered=False, prepared=True, most_s=900.0)
+@fresh(3, powered=False, prepared=True, hardware=Hardware(releases={"pi1": 12}), most_s=900.0)
 def test_an_app_with_a_database_starts_in_order_and_survives_a_pulled_plug(stage):
+    """One of its two Pis has Debian 12, with Podman 4.3."""
     new(stage)
     put_cards_in(stage, *stage.names)
     for name, text in (("compose.yml", COMPOSE), ("app.py", APP), (".env", "DB_PASSWORD='open-$esame'\n")):
