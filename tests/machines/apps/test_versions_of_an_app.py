@@ -177,6 +177,7 @@ VERBS = {
 }
 """With their exit codes. The last ones have nothing to do for it, and have to say that."""
 SHOW_PARTS = ("logs", "update", "remove")
+ONLY_FOR_RECIPES = ("renew", "password")
 
 
 def test_every_verb_that_takes_a_name_is_tried():
@@ -212,7 +213,8 @@ def test_its_name_works_in_every_verb(stage):
                 stage.settled("album-server", nodes=PIS, most_s=120.0)
             said = stage.picluster(*line.split(), code=None, most_s=300.0)
             names_parts = re.search("[✓!✗] album-", said.text) and not any(verb in line for verb in SHOW_PARTS)
-            if said.code != code or names_parts or (code and is_taken_for_unknown(stage, line, said.text)):
+            is_unknown = code and line.split()[1] not in ONLY_FOR_RECIPES and is_taken_for_unknown(stage, line, said.text)
+            if said.code != code or names_parts or is_unknown:
                 wrong[line] = (said.code, said.text)
         assert not wrong, "\n".join(f"$ {line}: {code}\n{text}" for line, (code, text) in wrong.items())
         owner.until_served(album="summer")
