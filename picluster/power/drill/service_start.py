@@ -80,8 +80,9 @@ def fetch_start_times(
     )
     if began_ns is None:
         return start
+    # systemd spawns a unit's first command before it records that the unit has begun to start.
     conditions, pre_commands, main_commands, post_commands = (
-        [command for command in commands if command.began_ns >= began_ns]
+        [command for command in commands if max(command.began_ns, command.ended_ns) >= began_ns]
         for commands in send(shell, GetUnitCommands(service.unit))
     )
     if service.container is None or service.container.oneshot:

@@ -80,6 +80,12 @@ def test_the_opening_of_a_volume_is_found_among_the_commands_that_a_release_inst
     assert asked(NOTES, **answer) == ServiceStartTimes(50, 90_000, None, 100_000, ((140_000, 390_000),), 450_000, 500_000)
 
 
+def test_the_first_command_begins_before_its_unit_and_one_of_an_earlier_start_has_ended_by_then():
+    for began_us, ended_us, volumes in ((99, 400, ((99_000, 400_000),)), (10, 99, ())):
+        answer = {"unit/home_2eservice": [commands((OPEN, began_us, ended_us)), BEFORE, MAIN, commands()]}
+        assert asked(**answer).volumes == volumes
+
+
 def test_a_container_after_another_service():
     assert asked(BOX, [UNIT]) == ServiceStartTimes(50, 90_000, 500_000, 510_000, (), 900_000, 900_000)
 
