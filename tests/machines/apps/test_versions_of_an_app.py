@@ -86,36 +86,55 @@ def inside(owner, line):
     owner.asks(f"services exec album/server -- sh -c '{line}'", 0)
 
 
+def does_not_repeat_a_move_that_has_not_helped(stage, owner, file):
+    first = owner.holder("album")
+    [second] = {"pi1", "pi2"} - {first}
+    stage.settled("album-server", nodes=PIS, most_s=120.0)
+    inside(owner, "echo spring >/data/note; sleep 12; touch /data/ill")
+    stage.until(lambda: find_reasons(stage, second, Code.MOVED_IN_VAIN), "it has moved in vain", 420.0)
+    assert owner.holder("album") == second
+    file.write_text(compose(JOBS, stop="other"))
+    owner.asks("up --yes", 0)
+    runs_whole(owner, OLD, "spring")
+    assert owner.holder("album") == second
+    assert read_services(stage, code=0)["album-server"]["takeover"]["successor"] == first
+    inside(owner, "rm /data/ill")
+
+
+def changes_all_containers_together(stage, owner, file):
+    file.write_text(compose(image="later", first=BROKEN))
+    holder = stage.pi(owner.holder("album"))
+    first_start = read_invocation(holder, "album-server")
+    owner.asks("up --yes", 1)
+    assert read_invocation(holder, "album-server") == first_start, "the rehearsal has spared the app"
+    runs_whole(owner, OLD, "spring")
+    file.write_text(compose(image="later", first=BROKEN, database="db", mounts="./uploads:/data"))
+    owner.asks("up --yes --no-rehearsal", 1)
+    assert read_invocation(holder, "album-server") != first_start
+    runs_whole(owner, OLD, "spring")
+
+    file.write_text(compose(image="later", database="db", mounts="./uploads:/data"))
+    assert "✓ album " in owner.asks("up --yes", 0)
+    runs_whole(owner, NEW, "spring")
+    assert stage.pi(owner.holder("album")).run("cat", "/srv/album/uploads/note") == "spring"
+    plan = json.loads(owner.asks("up --dry-run --json", 0))["plan"]
+    assert "container-" not in json.dumps(plan)
+    inside(owner, "echo summer >/data/note")
+    owner.asks(f"move album --to {'pi2' if owner.holder('album') == 'pi1' else 'pi1'}", 0)
+    runs_whole(owner, NEW, "summer")
+    assert "✓ album " in owner.asks("services rollback album --yes", 0)
+    runs_whole(owner, OLD, "spring")
+    stage.world.cut(owner.holder("album"))
+    owner.until_served(album="spring")
+
+
 @fresh(3, powered=False, prepared=True, most_s=1_200.0)
-def test_all_containers_come_and_go_back_together(stage):
+def test_all_containers_move_once_and_come_and_go_back_together(stage):
     owner, file, registry = start(stage)
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)
-        inside(owner, "echo spring >/data/note")
-        file.write_text(compose(image="later", first=BROKEN))
-        holder = stage.pi(owner.holder("album"))
-        first_start = read_invocation(holder, "album-server")
-        owner.asks("up --yes", 1)
-        assert read_invocation(holder, "album-server") == first_start, "the rehearsal has spared the app"
-        runs_whole(owner, OLD, "spring")
-        file.write_text(compose(image="later", first=BROKEN, database="db", mounts="./uploads:/data"))
-        owner.asks("up --yes --no-rehearsal", 1)
-        assert read_invocation(holder, "album-server") != first_start
-        runs_whole(owner, OLD, "spring")
-
-        file.write_text(compose(image="later", database="db", mounts="./uploads:/data"))
-        assert "✓ album " in owner.asks("up --yes", 0)
-        runs_whole(owner, NEW, "spring")
-        assert stage.pi(owner.holder("album")).run("cat", "/srv/album/uploads/note") == "spring"
-        plan = json.loads(owner.asks("up --dry-run --json", 0))["plan"]
-        assert "container-" not in json.dumps(plan)
-        inside(owner, "echo summer >/data/note")
-        owner.asks(f"move album --to {'pi2' if owner.holder('album') == 'pi1' else 'pi1'}", 0)
-        runs_whole(owner, NEW, "summer")
-        assert "✓ album " in owner.asks("services rollback album --yes", 0)
-        runs_whole(owner, OLD, "spring")
-        stage.world.cut(owner.holder("album"))
-        owner.until_served(album="spring")
+        does_not_repeat_a_move_that_has_not_helped(stage, owner, file)
+        changes_all_containers_together(stage, owner, file)
 
 
 @fresh(3, powered=False, prepared=True, most_s=600.0)
@@ -129,24 +148,6 @@ def test_no_start_is_killed_while_it_writes_also_of_a_service_that_is_written_by
         owner.asks("up --yes", 0)
         assert stage.pi(owner.holder("album")).run("sh", "-c", "wc -l </srv/album/tables/tables") == "9"
         assert stage.pi("pi1").run("sh", "-c", "wc -l </srv/hours/tables") == "9"
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_a_move_that_has_not_helped_is_not_repeated(stage):
-    owner, file, registry = start(stage)
-    with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        owner.asks("up --yes", 0)
-        first = owner.holder("album")
-        [second] = {"pi1", "pi2"} - {first}
-        stage.settled("album-server", nodes=PIS, most_s=120.0)
-        inside(owner, "echo spring >/data/note; sleep 12; touch /data/ill")
-        stage.until(lambda: find_reasons(stage, second, Code.MOVED_IN_VAIN), "it has moved in vain", 420.0)
-        assert owner.holder("album") == second
-        file.write_text(compose(JOBS, stop="other"))
-        owner.asks("up --yes", 0)
-        runs_whole(owner, OLD, "spring")
-        assert owner.holder("album") == second
-        assert read_services(stage, code=0)["album-server"]["takeover"]["successor"] == first
 
 
 VERBS = {
