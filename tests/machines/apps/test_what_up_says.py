@@ -33,6 +33,7 @@ FAILS_LATE = f"""services:
     command: [sh, -c, 'echo $$TAG >/tmp/value; [ $$TAG != late ] || {{{{ sleep 4; : >/tmp/broken; }}}} & {SERVES}']
     healthcheck: {{{{test: "test ! -e /tmp/broken", interval: 20s, retries: 1}}}}
 """
+SHORT_WATCH = "[apps.shows.services.shows]\nwatch_s = 1\n"
 EDITS = ("variable", "file", "tag")
 
 
@@ -42,7 +43,7 @@ class App:
         self.values = dict.fromkeys(EDITS, 1)
         self.owner, self.registry = add(stage, shows="")
         self.inventory = stage.desk / "home.toml"
-        self.inventory.write_text(f"{self.inventory.read_text()}[apps.shows.services.shows]\nwatch_s = 1\n")
+        self.inventory.write_text(self.inventory.read_text() + SHORT_WATCH)
         self.folder = stage.desk / "shows"
         (self.folder / ".env").write_text("PLACE=home\n")
         self.layer = images.layer()
@@ -168,52 +169,58 @@ def test_up_either_does_all_or_fails_and_says_what_is_left(stage):
     assert done[:4] == list(itertools.product(("no_registry", "no_image"), ("variable", "file")))
 
 
+def copy_a_deleted_image_to_a_third_pi(app):
+    with no_registry(app):
+        app.inventory.write_text(app.inventory.read_text().replace('["pi1", "pi2"]', '["pi1", "pi2", "pi3"]'))
+        app.owner.asks("up --yes", 0)
+        app.stage.settled("shows", most_s=120.0)
+        app.owner.asks("move shows --to pi3", 0)
+        app.forget_downloads()
+        app.stage.pi("pi2").run("podman", "rmi", "--all", "--force")
+        app.owner.asks("up --yes --limit pi2", 0)
+        assert app.stage.pi("pi2").run("podman", "images", "--quiet")
+        app.forget_downloads()
+        assert app.is_as_written()
+    app.forget_downloads()
+    assert app.is_as_written()
+    commands = app.stage.pi("pi3").run("sh", "-c", "ps -eww -o args && cat /etc/systemd/system/cont*.service")
+    assert "conmon" in commands
+    assert "sesame" not in commands
+
+
+def undo_a_version_that_fails_late(app):
+    app.inventory.write_text(app.inventory.read_text().replace(SHORT_WATCH, ""))
+    for tag, options, code in (("sound", "", 0), ("late", "", 1), ("late", "--no-rehearsal", 1)):
+        app.publish(tag)
+        (app.folder / "compose.yml").write_text(FAILS_LATE.format(tag).replace("  late:", "  shows:"))
+        began_s = time.monotonic()
+        said = " ".join(app.owner.asks(f"up --yes {options}", code).split())
+        print(f"{tag} {options}: {time.monotonic() - began_s:.0f} s")
+        assert ("✗" in said, app.ask()) == (bool(code), "sound")
+
+
+def repeat_a_health_check_at_once(app):
+    """A migration from Docker asks for that."""
+    app.inventory.write_text(app.inventory.read_text() + SHORT_WATCH)
+    compose = FAILS_LATE.format("sound").replace("  late:", "  shows:").replace("interval: 20s", "interval: 1h")
+    (app.folder / "compose.yml").write_text(compose)
+    app.owner.asks("up --yes --no-rehearsal", 0)
+    request = CheckNow(("shows",))
+    holder = app.stage.pi(app.owner.holder("shows"))
+
+    def check_now():
+        return request.read(Reply(0, json.loads(holder.run(*request.program, *request.arguments()))))
+
+    assert check_now() == FreshHealth()
+    app.owner.asks("exec shows -- touch /tmp/broken", 0)
+    assert check_now() == FreshHealth(failing=("shows",))
+
+
 @fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_a_third_pi_gets_a_deleted_image_and_a_version_that_fails_late_is_undone(stage):
     app = App(stage)
     with serving(app.registry, stage.world.controller), logs_after_a_failure(stage):
         app.owner.asks("up --yes", 0)
-        with no_registry(app):
-            app.inventory.write_text(app.inventory.read_text().replace('["pi1", "pi2"]', '["pi1", "pi2", "pi3"]'))
-            app.owner.asks("up --yes", 0)
-            stage.settled("shows", most_s=120.0)
-            app.owner.asks("move shows --to pi3", 0)
-            app.forget_downloads()
-            stage.pi("pi2").run("podman", "rmi", "--all", "--force")
-            app.owner.asks("up --yes --limit pi2", 0)
-            assert stage.pi("pi2").run("podman", "images", "--quiet")
-            app.forget_downloads()
-            assert app.is_as_written()
-        app.forget_downloads()
-        assert app.is_as_written()
-        commands = stage.pi("pi3").run("sh", "-c", "ps -eww -o args && cat /etc/systemd/system/cont*.service")
-        assert "conmon" in commands
-        assert "sesame" not in commands
-
-        app.inventory.write_text(app.inventory.read_text().replace("[apps.shows.services.shows]\nwatch_s = 1\n", ""))
-        for tag, options, code in (("sound", "", 0), ("late", "", 1), ("late", "--no-rehearsal", 1)):
-            app.publish(tag)
-            (app.folder / "compose.yml").write_text(FAILS_LATE.format(tag).replace("  late:", "  shows:"))
-            began_s = time.monotonic()
-            said = " ".join(app.owner.asks(f"up --yes {options}", code).split())
-            print(f"{tag} {options}: {time.monotonic() - began_s:.0f} s")
-            assert ("✗" in said, app.ask()) == (bool(code), "sound")
-
-
-@fresh(3, powered=False, prepared=True, most_s=600.0)
-def test_a_move_can_have_a_health_check_repeated_at_once(stage):
-    app = App(stage)
-    app.publish("sound")
-    compose = FAILS_LATE.format("sound").replace("  late:", "  shows:").replace("interval: 20s", "interval: 1h")
-    (app.folder / "compose.yml").write_text(compose)
-    with serving(app.registry, stage.world.controller), logs_after_a_failure(stage):
-        app.owner.asks("up --yes --no-rehearsal", 0)
-        request = CheckNow(("shows",))
-        holder = stage.pi(app.owner.holder("shows"))
-
-        def check_now():
-            return request.read(Reply(0, json.loads(holder.run(*request.program, *request.arguments()))))
-
-        assert check_now() == FreshHealth()
-        app.owner.asks("exec shows -- touch /tmp/broken", 0)
-        assert check_now() == FreshHealth(failing=("shows",))
+        copy_a_deleted_image_to_a_third_pi(app)
+        undo_a_version_that_fails_late(app)
+        repeat_a_health_check_at_once(app)
