@@ -34,7 +34,7 @@ COVERED = {
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
     "apps/test_replicator_restart": "volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
-    "apps/test_small_edits": "controller/plan services/updates volumes/daemon",
+    "apps/test_small_edits": "controller/plan services/updates volumes/daemon services/rules services/daemon",
     "apps/test_updates_of_an_app": "services/updates apps/compose backup",
     "apps/test_versions_of_an_app": "services/updates services/commands agent/hosting",
     "apps/test_what_up_says": "controller/plan services/install services/containers services/updates",

@@ -1,25 +1,17 @@
-"""A start that is slow, or waits, is neither repeated nor taken for a crash."""
+"""A start that is slow is neither repeated nor taken for a crash."""
 
-import json
 import re
 import time
 from collections import Counter
 
 import pytest
 
-from picluster.core.conditions.reasons import Code
 from picluster.lab.booted.hardware import Hardware
-from tests.machines.apps.reports import find_reasons, read_events, select_mishaps
+from tests.machines.apps.reports import read_events, select_mishaps
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 from tests.machines.support.many_apps import ManyApps, registry
-
-UNIT = "container-app0-db.service"
-ORDER_AFTER_A_SLEEPER = f"""cd /run/systemd/system; mkdir {UNIT}.d
-printf '[Service]\\nType=oneshot\\nExecStart=/bin/sleep 20\\n' >sleeper.service
-printf '[Unit]\\nWants=sleeper.service\\nAfter=sleeper.service\\n' >{UNIT}.d/wait.conf
-systemctl daemon-reload"""
 
 
 def count_starts(stage):
@@ -68,26 +60,3 @@ def test_after_a_blackout_each_container_of_ten_apps_starts_once_on_a_pi_3(stage
 @fresh(3, powered=False, prepared=True, hardware=Hardware(like="pi4"), most_s=3_600.0)
 def test_after_a_blackout_each_container_of_thirty_apps_starts_once_on_a_pi_4(stage):
     judge_blackout(stage, 30)
-
-
-@fresh(3, powered=False, prepared=True, most_s=600.0)
-def test_a_start_may_wait_for_another_unit_and_has_its_quota_only_while_it_runs(stage):
-    apps = ManyApps(stage, 1)
-
-    def read_quota(name):
-        return stage.pi(name).run("systemctl", "show", "--value", "--property=CPUQuotaPerSecUSec", UNIT)
-
-    with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
-        apps.install({"app0": 'rehearse = false\n[apps.app0.services.db]\noptions = ["--cpus=0.5"]'})
-        apps.settle()
-        [(holder, _), _] = count_starts(stage)
-        [other] = {"pi1", "pi2"} - {holder}
-        assert read_quota(holder) == "500ms"
-        stage.pi(other).run("sh", "-c", ORDER_AFTER_A_SLEEPER)
-        with stage.begun("move", "app0", "--to", other) as command:
-            stage.until(lambda: find_reasons(stage, other, Code.AWAITS_UNIT), "the wait is reported", 60.0)
-            assert command.wait(120) == 0
-        apps.settle()
-        assert {view["well"] for view in json.loads(stage.picluster("ps", "--json", code=None).text)} == {True}
-        assert (read_quota(holder), read_quota(other)) == ("infinity", "500ms")
-        assert set(count_starts(stage).values()) == {1}
