@@ -16,7 +16,7 @@ from tests.machines.addresses.device import Device
 from tests.machines.addresses.router import DHCP_PROFILE, PROFILE, serving_dhcp
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.moves import test_one_pi_becomes_three as home
-from tests.machines.moves.reports import count_changes, list_problems, list_unproved, parse_json
+from tests.machines.moves.reports import count_changes, list_group, list_problems, list_unproved, parse_json
 from tests.machines.moves.test_one_pi_becomes_three import _parts, run_on_old_pi, type_command  # noqa: F401  a fixture
 from tests.machines.support.fresh import fresh, new
 
@@ -84,6 +84,25 @@ http://notes.home, https://notes.home {
 }
 """,
 }
+PAGE = f"""  page:
+    image: pages:home
+    restart: unless-stopped
+    command: [sh, -c, "mkdir -p /www; {SERVE}"]
+    environment: {{NOTES: "{OLD_ADDRESS}:8080"}}
+    ports: ["8081:80"]
+    networks: [proxy]
+networks: {{proxy: {{external: true}}}}
+"""
+
+
+def build_caddy_home(dns_page):
+    """The DNS server also has a page, which Caddy calls at `dns_page`."""
+    return {
+        **CADDY_HOME,
+        "dns/compose.yml": APPS["dns/compose.yml"] + PAGE,
+        "dns/dnsmasq.conf": APPS["dns/dnsmasq.conf"] + "local=/lan/\n",
+        "caddy/Caddyfile": f"{CADDY_HOME['caddy/Caddyfile']}http://dns.home {{\n    reverse_proxy {dns_page}\n}}\n",
+    }
 
 
 class WorldWithDhcp(WorldWithDocker):
@@ -209,24 +228,27 @@ def move_back(stage, device):
     assert "dynamic" in stage.pi(OLD_PI).run("ip", "-4", "address", "show", "dev", "eth0")
 
 
-def play(stage, files):
+def live_with_a_floating_address(stage, device, files):
+    live_with_docker(stage, files)
+    device.await_all(60.0)
+    assert list_unproved(move_in(stage, device), read_keys(stage)["apps"]) == []
+    assert list_group(stage, "dns") == {"dns"}
+    lose_the_old_pi(stage, device)
+    do_without_floating(stage, device)
+
+
+@fresh(3, powered=False, world_type=WorldWithDhcp, most_s=2_400.0)
+def test_in_a_home_with_caddy(stage):
     with logs_after_a_failure(stage), Device(stage) as device:
         with serving_dhcp(stage.world, RESERVED, OLD_ADDRESS):
-            live_with_docker(stage, files)
-            device.await_all(60.0)
-            move_in(stage, device)
-            lose_the_old_pi(stage, device)
-            do_without_floating(stage, device)
+            live_with_a_floating_address(stage, device, build_caddy_home(f"{OLD_ADDRESS}:8081"))
         with serving_dhcp(stage.world, RENUMBERED, OLD_ADDRESS):
             renumber(stage, device)
             move_back(stage, device)
 
 
 @fresh(3, powered=False, world_type=WorldWithDhcp, most_s=2_400.0)
-def test_in_a_home_with_caddy(stage):
-    play(stage, CADDY_HOME)
-
-
-@fresh(3, powered=False, world_type=WorldWithDhcp, most_s=2_400.0)
 def test_in_a_home_with_traefik(stage):
-    play(stage, TRAEFIK_HOME)
+    with logs_after_a_failure(stage), Device(stage) as device, serving_dhcp(stage.world, RESERVED, OLD_ADDRESS):
+        live_with_a_floating_address(stage, device, TRAEFIK_HOME)
+        move_back(stage, device)

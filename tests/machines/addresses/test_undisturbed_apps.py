@@ -10,21 +10,12 @@ from tests.machines.addresses import test_unchanged_devices as home
 from tests.machines.addresses.device import Device
 from tests.machines.addresses.router import serving_dhcp
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
-from tests.machines.moves.reports import list_unproved, read_marks
+from tests.machines.moves.reports import list_group, list_unproved
 from tests.machines.moves.test_one_pi_becomes_three import _parts, run_on_old_pi, type_command  # noqa: F401  a fixture
 from tests.machines.support.fresh import fresh
 
 pytestmark = home.pytestmark
 
-PAGE = f"""  page:
-    image: pages:home
-    restart: unless-stopped
-    command: [sh, -c, "mkdir -p /www; {SERVE}"]
-    environment: {{NOTES: "{OLD_ADDRESS}:8080"}}
-    ports: ["8081:80"]
-    networks: [proxy]
-networks: {{proxy: {{external: true}}}}
-"""
 LISTENER = f"""
 services:
   listener:
@@ -41,16 +32,6 @@ services:
     volumes: ["www:/www"]
 volumes: {{www: }}
 """
-
-
-def build_home(dns_page):
-    return {
-        **home.CADDY_HOME,
-        "dns/compose.yml": home.APPS["dns/compose.yml"] + PAGE,
-        "dns/dnsmasq.conf": home.APPS["dns/dnsmasq.conf"] + "local=/lan/\n",
-        "caddy/Caddyfile": f"{home.CADDY_HOME['caddy/Caddyfile']}http://dns.home {{\n    reverse_proxy {dns_page}\n}}\n",
-        "listener/compose.yml": LISTENER,
-    }
 
 
 def list_runs(stage, names):
@@ -114,12 +95,6 @@ def edit_beside_the_proxy(stage):
     apply()
 
 
-def list_group(stage, app):
-    """Return the apps that have moved together with this one."""
-    marks = read_marks(stage)
-    return {name for name, mark in marks.items() if mark.number == marks[app].number}
-
-
 def read_stop_time(stage, container):
     return datetime.fromisoformat(run_on_old_pi(stage, f"docker inspect --format '{{{{.State.FinishedAt}}}}' {container}"))
 
@@ -128,27 +103,19 @@ def put_listener_on_old_pi(text):
     return re.sub(r"(?s)(\[apps\.listener\].*?nodes = )\[.*?\]", rf'\1["{OLD_PI}", "pi2"]', text, count=1)
 
 
-def move_in(stage, device, dns_page):
-    home.live_with_docker(stage, build_home(dns_page))
+def move_dns_server_with_its_caller(stage, device):
+    home.live_with_docker(stage, {**home.build_caddy_home("page:80"), "listener/compose.yml": LISTENER})
     device.await_all(60.0)
-    return home.move_in(stage, device, put_listener_on_old_pi)
+    report = home.move_in(stage, device, put_listener_on_old_pi)
+    assert list_unproved(report, ["dns", "caddy", "notes"]) == []
+    assert "caddy" in list_group(stage, "dns")
+    assert read_stop_time(stage, "caddy-caddy-1") < read_stop_time(stage, "dns-dnsmasq-1")
+    assert "! listener: " in report, "it exits without a network, so its rehearsal proves nothing"
 
 
 @fresh(3, powered=False, world_type=home.WorldWithDhcp, most_s=2_400.0)
-def test_a_dns_server_moves_alone_and_later_changes_leave_other_apps_running(stage):
+def test_a_dns_server_stops_last_and_later_changes_leave_other_apps_running(stage):
     with logs_after_a_failure(stage), Device(stage) as device, serving_dhcp(stage.world, home.RESERVED, OLD_ADDRESS):
-        report = move_in(stage, device, f"{OLD_ADDRESS}:8081")
-        assert list_group(stage, "dns") == {"dns"}
-        assert list_unproved(report, ["dns", "caddy", "notes"]) == []
-        assert "! listener: " in report, "it exits without a network, so it cannot be rehearsed"
+        move_dns_server_with_its_caller(stage, device)
         change_the_address_under_a_listener(stage)
         edit_beside_the_proxy(stage)
-
-
-@fresh(3, powered=False, world_type=home.WorldWithDhcp, most_s=2_400.0)
-def test_a_dns_server_that_is_called_by_name_stops_last(stage):
-    with logs_after_a_failure(stage), Device(stage) as device, serving_dhcp(stage.world, home.RESERVED, OLD_ADDRESS):
-        report = move_in(stage, device, "page:80")
-        assert list_unproved(report, ["dns"]) == []
-        assert "caddy" in list_group(stage, "dns")
-        assert read_stop_time(stage, "caddy-caddy-1") < read_stop_time(stage, "dns-dnsmasq-1")

@@ -44,3 +44,9 @@ def list_waiting_apps(stage):
 
 def read_marks(stage):
     return collect_marks(fetch_local_status(stage.world.run_dir("pi1")).cluster)
+
+
+def list_group(stage, app):
+    """Return the apps that have moved together with this one."""
+    marks = read_marks(stage)
+    return {name for name, mark in marks.items() if mark.number == marks[app].number}
