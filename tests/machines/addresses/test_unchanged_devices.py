@@ -100,7 +100,7 @@ def build_caddy_home(dns_page):
     return {
         **CADDY_HOME,
         "dns/compose.yml": APPS["dns/compose.yml"] + PAGE,
-        "dns/dnsmasq.conf": APPS["dns/dnsmasq.conf"] + "local=/lan/\n",
+        "dns/dnsmasq.conf": APPS["dns/dnsmasq.conf"] + "local=/lan/\nno-hosts\n",
         "caddy/Caddyfile": f"{CADDY_HOME['caddy/Caddyfile']}http://dns.home {{\n    reverse_proxy {dns_page}\n}}\n",
     }
 
