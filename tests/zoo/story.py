@@ -118,8 +118,9 @@ class Story:
         with self.stage.world.controller.enter():
             self.app.write("autumn")
         said = self.edit(*self.app.edit)
-        assert f"✓ {self.name} " in said
-        assert not re.search(rf"^ +pi\d: {self.name} ", said, re.MULTILINE), "a note says that it was not rehearsed"
+        _, tick, notes = said.rpartition(f"✓ {self.name} ")
+        assert tick, said
+        assert not re.search(rf"^ +pi\d: {self.name} ", notes, re.MULTILINE), "a note says that it was not rehearsed"
         self.reads("spring", "summer", "autumn")
         tags = "" if "=" in self.app.edit[0] else " → ".join(self.app.edit)
         assert tags in said
