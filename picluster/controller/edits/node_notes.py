@@ -132,7 +132,8 @@ class NodeNotes:
                 }
                 self._send_needs(holdings_by_node, holdings_by_node, claims=claims)
         except ProvisionError as error:
-            return (f"not every node has saved the list of volumes, so an app might start empty on a new card: {error}",)
+            problem = "not every node has saved the list of volumes, so an app might start empty on a new card"
+            return (f"{problem}. Run picluster up again: {error}",)
         return ()
 
     def fetch_unrecorded_volumes(self) -> dict[str, list[str]]:

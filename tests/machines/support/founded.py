@@ -1,7 +1,7 @@
 """Plays that begin with a cluster, on Pis that have just booted: for tests of what comes after `picluster up`.
 
     @founded("pi1", "pi2", "pi3")
-    def test_another_card_takes_a_name_over(stage: FreshStage) -> None: ...
+    def test_a_node_is_steered_replaced_and_removed(stage: FreshStage) -> None: ...
 
 `up` on fresh Pis takes long, and ends alike each time. So the first play that needs a certain cluster has it made, as a user
 would, and what came of it is kept: the controller's desk, and what is different on each card. All plays go on from there as
