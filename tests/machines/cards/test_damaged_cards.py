@@ -122,7 +122,6 @@ def play_round(house, kind, pattern, damage, chance):
 def play_rounds(house, kinds):
     seed = draw_seed()
     chosen = os.environ.get("PICLUSTER_ROUNDS", "").split()
-    house.owner.asks(UP, 0)
     house.publish(2)
     house.owner.asks(UP, 0)
     house.settle()
@@ -139,40 +138,42 @@ def play_rounds(house, kinds):
 @fresh(3, powered=False, prepared=True, most_s=2_400.0)
 def test_what_was_installed_is_damaged(stage):
     with house_of(stage) as house:
+        house.owner.asks(UP, 0)
         play_rounds(house, INSTALLED)
 
 
-@pytest.mark.rare
+def leave_a_damaged_card_unless_it_is_the_last_one(stage, house):
+    house.write("not copied yet", is_copied=False)
+    holder = house.holder()
+    [other] = {*HOSTS} - {holder}
+    stage.world.cut_all()
+    spoil(house, holder, list_files(house, holder, INSTALLED["image"]), fill_with_zeros)
+    house.boot(PIS)
+    house.until_served()
+    assert house.holder() == other
+    stage.until(lambda: find_reasons(stage, holder, Code.CARD_DAMAGED), "the damage is reported", 60.0)
+    findings = [finding for finding in read_findings(stage, "second node") if finding["verdict"] != "good"]
+    assert any(holder in finding["seen"] and "picluster up" in str(finding) for finding in findings), findings
+    house.owner.asks(UP, 0)
+    house.settle()
+
+    house.write("copied")
+    stage.world.cut(holder)
+    spoil(house, holder, list_files(house, holder, INSTALLED["system"])[:1], fill_with_zeros)
+    house.boot([holder])
+    await_verification(house, holder)
+    assert not becomes_successor(house, holder)
+    stage.world.cut(other)
+    house.until_served()
+    house.boot([other])
+    house.owner.asks(UP, 0)
+    house.settle()
+
+
 @fresh(3, powered=False, prepared=True, most_s=1_800.0)
-def test_what_was_recorded_is_damaged(stage):
-    with house_of(stage) as house:
-        play_rounds(house, RECORDS)
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_app_leaves_a_damaged_card_unless_that_is_the_last_one(stage):
+def test_what_was_recorded_is_damaged_and_an_app_leaves_a_damaged_card(stage):
     with house_of(stage) as house:
         house.owner.asks(UP, 0)
         house.settle()
-        house.write("not copied yet", is_copied=False)
-        holder = house.holder()
-        [other] = {*HOSTS} - {holder}
-        stage.world.cut_all()
-        spoil(house, holder, list_files(house, holder, INSTALLED["image"]), fill_with_zeros)
-        house.boot(PIS)
-        house.until_served()
-        assert house.holder() == other
-        stage.until(lambda: find_reasons(stage, holder, Code.CARD_DAMAGED), "the damage is reported", 60.0)
-        findings = [finding for finding in read_findings(stage, "second node") if finding["verdict"] != "good"]
-        assert any(holder in finding["seen"] and "picluster up" in str(finding) for finding in findings), findings
-        house.owner.asks(UP, 0)
-        house.settle()
-
-        house.write("copied")
-        stage.world.cut(holder)
-        spoil(house, holder, list_files(house, holder, INSTALLED["system"])[:1], fill_with_zeros)
-        house.boot([holder])
-        await_verification(house, holder)
-        assert not becomes_successor(house, holder)
-        stage.world.cut(other)
-        house.until_served()
+        leave_a_damaged_card_unless_it_is_the_last_one(stage, house)
+        play_rounds(house, RECORDS)  # last, since a Pi without its list of files finds no damage in them
