@@ -16,8 +16,9 @@ from tests.machines.addresses.device import Device
 from tests.machines.addresses.router import DHCP_PROFILE, PROFILE, serving_dhcp
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.moves import test_one_pi_becomes_three as home
-from tests.machines.moves.reports import count_changes, list_group, list_problems, list_unproved, parse_json
+from tests.machines.moves.reports import count_changes, list_group, list_problems, list_unproved
 from tests.machines.moves.test_one_pi_becomes_three import _parts, run_on_old_pi, type_command  # noqa: F401  a fixture
+from tests.machines.reports import parse_json
 from tests.machines.support.fresh import fresh, new
 
 pytestmark = [*home.pytestmark, pytest.mark.needs("dnsmasq", "nft")]

@@ -10,9 +10,9 @@ from picluster.services.logs.places import LOGS
 from picluster.services.logs.remote.reader import LogFile
 from tests.docker_judge import docker, images, story
 from tests.docker_judge.expected import expected
-from tests.machines.apps.reports import read_events, select_mishaps
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import read_events, select_mishaps
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, Images, serving
 from tests.machines.support.stage import refused

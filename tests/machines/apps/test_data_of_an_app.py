@@ -4,8 +4,8 @@ import json
 import re
 
 from picluster.core.conditions.reasons import Code
-from tests.machines.apps.reports import find_reasons, read_json
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, Owner, logs_after_a_failure
+from tests.machines.reports import find_reasons, read_json
 from tests.machines.support.fresh import card_of, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
 

@@ -17,9 +17,9 @@ import pytest
 
 from tests.docker_judge import images as plain
 from tests.household import images
-from tests.machines.apps.reports import read_json, read_takeovers
 from tests.machines.apps.test_rehearsed_takeovers import add
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import read_json, read_takeovers
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.stage import refused

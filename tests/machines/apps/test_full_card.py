@@ -6,9 +6,9 @@ Not covered: a card that is out of inodes.
 import json
 import re
 
-from tests.machines.apps.reports import parse_json
 from tests.machines.apps.test_rehearsed_takeovers import SERVER, add, starts
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import parse_json
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 

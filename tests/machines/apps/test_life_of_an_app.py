@@ -12,7 +12,7 @@ import pytest
 from picluster.core.conditions.reasons import Code
 from tests.household import images
 from tests.machines.apps.miniflux import COMPOSE, PASSWORD, PROGRAMS
-from tests.machines.apps.reports import find_reasons, read_invocation, read_json, read_volumes
+from tests.machines.reports import find_reasons, read_invocation, read_json, read_volumes
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.image_server import serving

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from picluster.lab.booted.hardware import Hardware
 from picluster.services.logs.places import log_path
 from tests.household.phone import COMPUTER
-from tests.machines.apps.reports import ON_NODE
+from tests.machines.reports import ON_NODE
 from tests.machines.support.fresh import fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry

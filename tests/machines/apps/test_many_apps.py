@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.machines.apps.reports import read_takeovers
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import read_takeovers
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 from tests.machines.support.many_apps import ManyApps, registry

@@ -5,9 +5,9 @@ from contextlib import ExitStack
 
 from picluster.core.conditions.reasons import Code
 from tests.household.phone import COMPUTER
-from tests.machines.apps.reports import find_reasons, read_services, read_volumes
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
+from tests.machines.reports import find_reasons, read_services, read_volumes
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, Images, serving
 from tests.notifications.receiver import receiving

@@ -8,9 +8,9 @@ import socket
 import time
 
 from picluster.core.conditions.reasons import Code
-from tests.machines.apps.reports import find_reasons, read_events
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
+from tests.machines.reports import find_reasons, read_events
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, Images, serving
 

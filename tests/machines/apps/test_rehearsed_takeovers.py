@@ -13,9 +13,9 @@ import pytest
 
 from picluster.core.conditions.reasons import Code
 from tests.docker_judge import images
-from tests.machines.apps.reports import find_reasons, read_takeovers
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import find_reasons, read_takeovers
 from tests.machines.support.fresh import fresh, time_takeover
 from tests.machines.support.image_server import PORT, Images, serving
 
@@ -85,7 +85,7 @@ def traces(pi):
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(stage):
+def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_repaired(stage):
     owner, registry = add(
         stage,
         photos=SERVER.format(mounts=', "/mnt/nas/photos:/library"', first="echo >>/library/starts"),

@@ -7,8 +7,8 @@ from collections import Counter
 import pytest
 
 from picluster.lab.booted.hardware import Hardware
-from tests.machines.apps.reports import read_events, select_mishaps
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import read_events, select_mishaps
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 from tests.machines.support.many_apps import ManyApps, registry

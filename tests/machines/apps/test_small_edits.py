@@ -1,9 +1,9 @@
 """An `up` touches only what its edit needs, and a start that waits is not repeated."""
 
 from picluster.core.conditions.reasons import Code
-from tests.machines.apps.reports import find_reasons, read_services
 from tests.machines.apps.test_slow_starts import count_starts
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import find_reasons, read_services
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 from tests.machines.support.many_apps import ManyApps, registry

@@ -12,7 +12,7 @@ from picluster.errors import LabError
 from tests.household import images, news
 from tests.household.broken_versions import ERROR
 from tests.household.home import Home, pause
-from tests.machines.apps.reports import read_invocation, read_volumes
+from tests.machines.reports import read_invocation, read_volumes
 from tests.machines.services.test_updates import writing
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving

@@ -7,9 +7,9 @@ from picluster.cli.command_line import list_subcommands
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.options import Completion, list_declarations
 from tests.docker_judge import images
-from tests.machines.apps.reports import find_reasons, read_invocation, read_services
 from tests.machines.apps.test_data_of_an_app import APP, begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.reports import find_reasons, read_invocation, read_services
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, Images, serving
 

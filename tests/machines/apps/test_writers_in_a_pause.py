@@ -12,9 +12,9 @@ import time
 
 from picluster.services.files.messages import CopyOrder
 from picluster.services.files.requests import CopyRequest
-from tests.machines.apps.reports import ON_NODE
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
+from tests.machines.reports import ON_NODE
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry

@@ -23,12 +23,12 @@ import pytest
 from picluster.core.conditions.reasons import Code
 from tests.docker_judge import images as probes
 from tests.loops import loop_device, write_lsblk
-from tests.machines.apps.reports import find_reasons
 from tests.machines.cards.house import HOSTS, PROGRAM_FILES, House, draw_seed, house_of
 from tests.machines.cluster.test_worst_days import LONG_S, PIS
 from tests.machines.moves import test_interrupted_moves
 from tests.machines.moves.test_interrupted_moves import _parts  # noqa: F401
 from tests.machines.moves.test_moving_in import old_machine
+from tests.machines.reports import find_reasons
 from tests.machines.support import package_updates
 from tests.machines.support.fresh import card_of, fresh
 from tests.machines.support.plans import list_planned_changes

@@ -18,10 +18,10 @@ import pytest
 from picluster.agent.system.control import fetch_local_status
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.successors import predict_service_succession
-from tests.machines.apps.reports import find_reasons, read_findings
 from tests.machines.cards.damage import DAMAGES, fill_with_zeros
 from tests.machines.cards.house import HOSTS, draw_seed, house_of
 from tests.machines.cluster.test_worst_days import PIS
+from tests.machines.reports import find_reasons, read_findings
 from tests.machines.support.fresh import fresh
 from tests.machines.support.plans import list_planned_changes
 from tests.machines.support.snapshots import snapshot

@@ -1,18 +1,11 @@
-"""What a cluster reports to programs: the JSON of commands, and the agents' snapshots."""
+"""Reads plans, events, reasons and successors for the tests of a whole cluster."""
 
 import json
-import re
 
 from picluster.agent.system.control import fetch_local_status
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.errors import ControlError
-
-
-def parse_json(text):
-    """Return the first JSON object or array in the output of a command, which may have other lines too."""
-    start = re.search(r'[\[{]\s*["{\]]', text)
-    assert start, f"there is no JSON in:\n{text}"
-    return json.JSONDecoder().raw_decode(text, start.start())[0]
+from tests.machines.reports import parse_json
 
 
 def ask_json(stage, *words, **options):

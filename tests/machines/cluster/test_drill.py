@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from tests.machines.cluster.reports import parse_json
+from tests.machines.reports import parse_json
 from tests.machines.support.founded import founded
 from tests.machines.support.fresh import FreshStage
 from tests.no_reboot import expect_apart

@@ -11,7 +11,8 @@ import subprocess
 import urllib.request
 from contextlib import contextmanager
 
-from tests.machines.cluster.reports import ask_json, check_nothing_to_do, parse_json
+from tests.machines.cluster.reports import ask_json, check_nothing_to_do
+from tests.machines.reports import parse_json
 from tests.machines.support.copies import run_in_newest_copy
 from tests.machines.support.fresh import WEB, YES, card_of, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving

@@ -16,10 +16,10 @@ import pytest
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.docker_judge import images as probes
 from tests.docker_judge.docker import DOCKER
-from tests.machines.apps.reports import read_json
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
 from tests.machines.moves.test_moving_in import old_machine
+from tests.machines.reports import read_json
 from tests.machines.support.fresh import fresh
 from tests.machines.support.stage import refused
 from tests.own_network import outside

@@ -3,9 +3,9 @@
 import json
 import shlex
 
-from tests.machines.apps.reports import read_json, until_copied
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.reports import read_json, until_copied
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry

@@ -11,11 +11,11 @@ import shlex
 import pytest
 
 from tests.docker_judge import images as probes
-from tests.machines.apps.reports import parse_json, read_findings, until_copied
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
 from tests.machines.layers.test_as_under_docker import _docker  # noqa: F401
 from tests.machines.moves.test_moving_in import old_machine
+from tests.machines.reports import parse_json, read_findings, until_copied
 from tests.machines.support.fresh import fresh
 
 DAYS = 30

@@ -8,10 +8,10 @@ import time
 from contextlib import closing
 
 from tests.docker_judge import images
-from tests.machines.apps.reports import read_findings, until_copied
 from tests.machines.apps.test_data_of_an_app import begin, kept
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, Owner, logs_after_a_failure
 from tests.machines.provision.test_upgrades import released
+from tests.machines.reports import read_findings, until_copied
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry

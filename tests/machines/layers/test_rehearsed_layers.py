@@ -1,8 +1,8 @@
 """Apps that refuse to start while their pid file exists. Their successor finds that out before a Pi dies."""
 
-from tests.machines.apps.reports import read_takeovers, until_copied
 from tests.machines.apps.test_rehearsed_takeovers import SERVER, add, starts
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.reports import read_takeovers, until_copied
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 

@@ -1,18 +1,10 @@
 """Reads what commands and nodes report, without relying on the wording."""
 
-import json
-import re
 import tomllib
 
 from picluster.agent.system.control import fetch_local_status
 from picluster.services.orders.mark_storage import collect_marks
-
-
-def parse_json(output):
-    """Skip the prompts and warnings that a terminal shows around it."""
-    start = re.search(r'\{\s+"|\[\s+\{', output)
-    assert start, output
-    return json.JSONDecoder().raw_decode(output, start.start())[0]
+from tests.machines.reports import parse_json
 
 
 def fetch_json(stage, *words, code=None):

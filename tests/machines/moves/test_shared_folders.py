@@ -14,8 +14,9 @@ from picluster.lab.booted.stock_system import PASSWORD
 from tests.docker_home.docker_pi import OLD_PI, WITH_DOCKER, WorldWithDocker
 from tests.docker_judge import images
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
-from tests.machines.moves.reports import list_problems, list_unproved, parse_json
+from tests.machines.moves.reports import list_problems, list_unproved
 from tests.machines.moves.test_one_pi_becomes_three import boot, list_running, run_on_old_pi, type_command
+from tests.machines.reports import parse_json
 from tests.machines.support.fresh import fresh
 from tests.machines.support.stage import refused
 from tests.own_network import outside

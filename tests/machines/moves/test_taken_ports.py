@@ -43,7 +43,7 @@ def _systems():
 
 
 @fresh(3, powered=False, world_type=WorldWithDocker, most_s=900.0)
-def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
+def test_the_reverse_proxy_leaves_a_pi_out_until_its_ports_are_free(stage):
     def type_command(line, code=0):
         return " ".join(owner.asks(line, code).split())
 

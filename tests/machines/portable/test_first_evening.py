@@ -8,7 +8,8 @@ import tempfile
 import pytest
 
 from picluster.core.portable.network import neighbours
-from tests.machines.moves.reports import count_changes, list_problems, parse_json
+from tests.machines.moves.reports import count_changes, list_problems
+from tests.machines.reports import parse_json
 from tests.machines.support.drills import check_survived
 from tests.machines.support.fresh import WEB, count, fresh, put_cards_in, until_named
 from tests.no_reboot import expect_apart

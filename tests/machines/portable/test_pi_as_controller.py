@@ -11,7 +11,7 @@ from picluster.lab.booted.machine import build_nsenter_prefix
 from picluster.lab.booted.root_system import cache_directory_of
 from picluster.lab.booted.stock_system import PASSWORD
 from picluster.provision.software.wheels import LIBRARIES
-from tests.machines.moves.reports import parse_json
+from tests.machines.reports import parse_json
 from tests.machines.support.fresh import PROMPT, WEB, YES, count, fresh, holder
 from tests.machines.support.terminal import typed
 from tests.own_network import outside

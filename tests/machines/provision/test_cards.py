@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import subprocess
 
-from tests.machines.cluster.reports import check_nothing_to_do, parse_json
+from tests.machines.cluster.reports import check_nothing_to_do
+from tests.machines.reports import parse_json
 from tests.machines.support import images
 from tests.machines.support.flashed import FlashedStage, flashed
 from tests.machines.support.fresh import WEB, new

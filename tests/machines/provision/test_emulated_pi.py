@@ -19,7 +19,7 @@ import pytest
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
 from picluster.lab.processes import build_lab_environment, start_program
-from tests.machines.cluster.reports import parse_json
+from tests.machines.reports import parse_json
 from tests.machines.support.pi3.board import ACT, MODEL, PWR, SERIAL, SLOW_S, EmulatedPi
 from tests.machines.support.pi3.card import fetch_parts, write_image
 from tests.machines.support.terminal import typed

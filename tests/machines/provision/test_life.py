@@ -195,7 +195,9 @@ def versions(stage: FreshStage) -> dict[str, str]:
 
 
 @founded("pi1", "pi2", "pi3", most_s=200.0)
-def test_an_upgrade_ends_with_the_first_node_that_does_not_stand_it_and_goes_on_when_it_is_mended(stage: FreshStage) -> None:
+def test_an_upgrade_ends_at_the_first_node_that_fails_and_goes_on_when_it_is_repaired(
+    stage: FreshStage,
+) -> None:
     first = versions(stage)
     newer(stage, "broken", broken=True)
     meanwhile(stage, "upgrade", "--yes", code=2)

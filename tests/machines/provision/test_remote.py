@@ -153,7 +153,7 @@ def test_whoever_has_dpkgs_lock_is_named_and_waited_for(stage: FreshStage) -> No
 
 
 @fresh(1)
-def test_a_dpkg_that_was_cut_off_in_an_installation_is_mended(stage: FreshStage) -> None:
+def test_a_dpkg_that_was_cut_off_in_an_installation_is_repaired(stage: FreshStage) -> None:
     pi = stage.pi("pi1")
     pi.run("touch", "/run/lab-fragile-fails")
     with session(stage) as said:

@@ -110,7 +110,7 @@ def test_packages_whose_lock_is_taken_and_packages_that_were_left_half_way(stage
     is_done(stage)
 
 
-def apt_is_cut_half_way_and_mended_by_the_next_run(stage: FreshStage) -> None:
+def apt_is_cut_half_way_and_repaired_by_the_next_run(stage: FreshStage) -> None:
     wish(stage, "lab-fragile")
     pi = stage.pi("pi1")
     pi.run("touch", "/run/lab-fragile-waits", "/run/lab-fragile-fails")
@@ -185,7 +185,7 @@ def two_controllers_work_at_once(stage: FreshStage) -> None:
 def test_runs_on_one_pi_are_cut_off_or_meet_another(stage: FreshStage) -> None:
     prepared(stage)
     the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(stage)
-    apt_is_cut_half_way_and_mended_by_the_next_run(stage)
+    apt_is_cut_half_way_and_repaired_by_the_next_run(stage)
     two_controllers_work_at_once(stage)
 
 

@@ -2,7 +2,8 @@
 
 import time
 
-from tests.machines.cluster.reports import ask_json, find_successor, parse_json
+from tests.machines.cluster.reports import ask_json, find_successor
+from tests.machines.reports import parse_json
 from tests.machines.support.fresh import fresh, new, put_cards_in
 
 STACK = """

@@ -24,7 +24,7 @@ def report(home, service):
 
 @pytest.mark.rare
 @fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_a_counter_survives_a_takeover_and_a_broken_configuration_is_mended(stage):
+def test_a_counter_survives_a_takeover_and_a_broken_configuration_is_repaired(stage):
     registry = images.Registry(images.HOME_ASSISTANT, images.ZIGBEE2MQTT)
     home, assistant = Home(stage, registry), clients.HomeAssistant(ASSISTANT)
     new(stage)

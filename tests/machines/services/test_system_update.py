@@ -8,8 +8,9 @@ import time
 from dataclasses import replace
 
 from tests.household.clients import Broker
-from tests.machines.cluster.reports import ask_json, parse_json
+from tests.machines.cluster.reports import ask_json
 from tests.machines.cluster.test_doctor import troubles
+from tests.machines.reports import parse_json
 from tests.machines.support.dns_client import DNS, RESOLVER_MS, Asker, holding, knows
 from tests.machines.support.fresh import card_of, fresh, new
 from tests.machines.support.package_updates import ADD_SOURCE, publish

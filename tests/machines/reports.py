@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from contextlib import suppress
 
 from picluster.agent.system.control import fetch_local_status
 from picluster.errors import ControlError
@@ -11,9 +12,12 @@ ON_NODE = "/opt/picluster/bin/picluster"
 
 
 def parse_json(text):
-    """Return None if the output has no JSON. A warning, as of a Pi that is down, may come before or after it."""
-    start = re.search(r"(?:^|\r)([\[{])", text, re.MULTILINE)
-    return json.JSONDecoder().raw_decode(text, start.start(1))[0] if start else None
+    """Return None if the output has no JSON. Prompts and warnings may come before or after it, even in its first line."""
+    for pattern in (r"(?:^|\r)([\[{])", r'(\{\s*"|\[\s*\{)'):
+        for start in re.finditer(pattern, text, re.MULTILINE):
+            with suppress(json.JSONDecodeError):
+                return json.JSONDecoder().raw_decode(text, start.start(1))[0]
+    return None
 
 
 def read_json(stage, *words, code=None):
