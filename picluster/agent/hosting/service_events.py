@@ -111,8 +111,10 @@ class ServiceEvents:
             ServiceState.UNHEALTHY: f"{name} is unhealthy on {node}",
             ServiceState.FAILED: f"{name} has failed on {node}",
         }.get(state, f"{name} is no longer running on {node}")
-        severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD
-        cause = ("" if state.is_trouble else explain_stop()) or report.note
+        explanation = "" if state.is_trouble else explain_stop()
+        is_restart = state is ServiceState.STARTING and bool(explanation)
+        severity = Severity.INFO if is_restart or state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD
+        cause = explanation or report.note
         text = f"{headline}: {cause or 'its program exited or was restarted'}"
         if not cause or report.find_reason(Code.KEEPS_CRASHING, Code.ENDED):
             text += f". See its log: picluster services logs {name}"
