@@ -176,6 +176,13 @@ def test_a_pi_that_was_off_does_not_pass_over_a_backup_when_the_others_get_new_c
     assert any(pi.running for pi in owner.home.pis.values())
 
 
+@pytest.mark.parametrize("cut", range(8))
+@pytest.mark.parametrize("kind", ["plain", "mounted"])
+@pytest.mark.parametrize("after", [[("new_card", 0), ("recover",)], [("new_card", 0), ("up",)], [("replace_node", 0)]])
+def test_an_app_whose_first_up_was_interrupted_does_not_start_empty_on_a_new_card(after, kind, cut):
+    play((kind,), [("swap", 0), ("cut_up", cut), ("back_up",), *after, END], print)
+
+
 @pytest.mark.parametrize("first", [0, 12])
 def test_random_stories_have_no_fault(first):
     assert [

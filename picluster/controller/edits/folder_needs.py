@@ -130,7 +130,17 @@ class FolderNeeds:
             other.path for inventory in before_marks for other in list_uncopied_volumes(inventory.services, node)
         }
         is_lost = not any(holdings.inventory for holdings in self.seen.values()) and self.may_be_in_backups(volume)
-        return FolderNeed() if volume.path in earlier_paths or is_lost else None
+        return FolderNeed() if volume.path in earlier_paths or is_lost or self._is_about_to_be_used(node, volume) else None
+
+    def _is_about_to_be_used(self, node: str, volume: Volume) -> bool:
+        """Return whether this run gives a node that is set up the only folder of a new volume.
+
+        The other nodes note that before the service starts, since the run may be interrupted afterwards. A new card is left
+        out: if it were not set up in this run, the next one would wait for data that never existed.
+        """
+        holdings = self.seen.get(node, Holdings())
+        is_new = holdings.inventory is not None and volume.path not in (holdings.needs or {})
+        return is_new and volume.nodes == (node,) and bool(self._list_services_using(volume))
 
     def _guess_need(self, volume: Volume) -> dict[str, FolderNeed]:
         """Return a provisional need for the volume's path if a voter is silent and a single-instance service uses the
