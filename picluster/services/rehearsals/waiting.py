@@ -23,8 +23,16 @@ from picluster.services.rehearsals.schedule import (
 STALLED_S = 90.0
 """The wait ends when no node has worked on any rehearsal for this long."""
 LONGEST_S = 3_600.0
-TEMPORARY_REASONS = (Code.ONE_COPY, Code.COPY_UNDER_WAY, Code.COPY_UNCHECKED, Code.COPY_INCOMPLETE, Code.DATA_ELSEWHERE)
-"""The reasons for which a new app has no successor until its first copy is made."""
+TEMPORARY_REASONS = (
+    Code.ONE_COPY,
+    Code.COPY_UNDER_WAY,
+    Code.COPY_UNCHECKED,
+    Code.COPY_INCOMPLETE,
+    Code.DATA_ELSEWHERE,
+    Code.DATA_WAITS,
+)
+"""The reasons for which a new app has no successor until its first copy is made, or until restarted replicators have found
+each other."""
 
 
 def wait_for_rehearsals(agents: Agents, names: Collection[str], report: Callable[[str], None]) -> ClusterSnapshot:

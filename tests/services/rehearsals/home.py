@@ -7,7 +7,7 @@ from picluster.agent.requests import Rehearse
 from picluster.core.conditions.rehearsals import find_node_rehearsal, judge_takeover_rehearsal
 from picluster.core.frozen import replace
 from picluster.core.model.messages import DataReports
-from picluster.core.model.services import Rehearsal, RehearsalOutcome
+from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceState
 from picluster.core.model.snapshot import DataView, ServiceNodeView
 from picluster.services.rehearsals.records import MachineState, RehearsalRecords, record_rehearsal
 from picluster.services.rehearsals.worker import RehearsalWorker
@@ -59,6 +59,8 @@ class Pi:
 class Home:
     is_rehearsed, is_stopped = True, False
     holder_reasons = ()
+    obstacles = ()
+    """Why the other Pis cannot run the app."""
 
     def __init__(self, folder, nodes=NAMES[:2]):
         self.now_s, self.started_s, self.holder, self.version, self.copy_age_s = 1e6, 1e6, "pi1", "one", 3
@@ -78,7 +80,9 @@ class Home:
             nodes=tuple(
                 ServiceNodeView(name, RUNNING, for_s, reasons=self.holder_reasons)
                 if name == self.holder
-                else ServiceNodeView(name, STOPPED, for_s)
+                else ServiceNodeView(
+                    name, ServiceState.MISSING if self.obstacles else STOPPED, for_s, reasons=self.obstacles
+                )
                 for name in self.pis
             ),
             data=DataView(copied=True, copy_age_s=self.copy_age_s),

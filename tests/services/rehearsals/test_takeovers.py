@@ -19,7 +19,7 @@ from picluster.services.commands.rehearse_takeovers import run_takeover_rehearsa
 from picluster.services.commands.service_lines import describe_service_states
 from picluster.services.rehearsals.records import MachineState, redact_line
 from picluster.services.rehearsals.schedule import DAY_S, WEEK_S
-from picluster.services.rehearsals.waiting import wait_for_rehearsals
+from picluster.services.rehearsals.waiting import list_takeovers, wait_for_rehearsals
 from tests.core.conditions.snapshots import NAMES
 from tests.services.rehearsals.home import CRASHES, FAILS, IS_FULL, IS_SKIPPED, PASSES, Home
 from tests.support.tables import cases
@@ -135,15 +135,34 @@ def test_after_a_power_cut_in_a_rehearsal_the_pi_rests_unless_somebody_waits(hom
     assert (home.run(60), pi.rehearsed) == ("tried", 1 + again)
 
 
-def test_a_wait_names_what_it_waits_for(home):
+def wait_for_wiki(home, report):
     class Asked(Agents):
         def fetch_snapshot(self, _node=None):
             return home.snapshot()
 
+    return wait_for_rehearsals(Asked(None, home.run, lambda: home.now_s), ["wiki"], report)
+
+
+def test_a_wait_names_what_it_waits_for(home):
     said = []
     home.copy_age_s = 1_000
-    wait_for_rehearsals(Asked(None, home.run, lambda: home.now_s), ["wiki"], said.append)
+    wait_for_wiki(home, said.append)
     assert set(said) == {"waiting for the rehearsal of wiki: its data has not been copied since its start"}
+
+
+@cases(
+    "reason, successor",
+    {
+        "its replicator has just restarted": (make_reason(Code.DATA_WAITS, "waits for a majority of the voters"), "pi2"),
+        "its copy is not checked yet": (make_reason(Code.COPY_UNCHECKED), "pi2"),
+        "its data is missing, which needs the owner": (make_reason(Code.DATA_MISSING), ""),
+    },
+)
+def test_a_wait_outlasts_what_ends_by_itself_on_the_successor(home, reason, successor):
+    home.run(60)
+    home.obstacles = (reason,)
+    snapshot = wait_for_wiki(home, lambda _: setattr(home, "obstacles", ()))
+    assert [takeover.successor for _, _, takeover in list_takeovers(snapshot)] == [successor]
 
 
 @pytest.mark.slow
