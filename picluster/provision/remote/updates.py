@@ -25,6 +25,7 @@ from picluster.provision.remote.steps.apt import (
     KEEP_NO_ARCHIVES,
     discard_damaged_lists,
     repair_dpkg,
+    sync_system,
     wait_for_lock,
 )
 from picluster.provision.remote.steps.dpkg import DpkgRecords
@@ -57,6 +58,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
             {"download": _download_updates, "clean": _remove_old_kernels, "install": _install_updates}[request["action"]](
                 context
             )
+            sync_system(context)
             channel.send("updates", updates=_list_pending_updates(context))
 
 

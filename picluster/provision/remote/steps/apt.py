@@ -31,6 +31,7 @@ LOCK_POLL_S = 0.5
 INSTALL_TIMEOUT_S = 3_600.0
 DAY_S = 86_400.0
 INCOMING = "incoming"
+SYSTEM_FOLDERS = ("/", "/var", "/boot", "/boot/firmware")
 LISTS = ("/var/lib/apt/lists", "/var/lib/apt/lists/partial", "/var/cache/apt/pkgcache.bin")
 """Files that change when lists are updated."""
 UNKNOWN = re.compile(r"Unable to locate package (\S+)|Package '?([^\s']+)'? has no installation candidate")
@@ -78,7 +79,15 @@ def install_packages(context: StepContext, step: dict[str, Any]) -> bool:
     missing = [name for name in _select_missing_packages(DpkgRecords(context.node), names) if name not in unknown]
     if missing:
         raise Failure(f"apt-get reported success, but {', '.join(missing)} is not installed")
+    sync_system(context)
     return True
+
+
+def sync_system(context: StepContext) -> None:
+    """Write the system's file systems to the card. dpkg syncs the packages' files, but not what their scripts write, such as
+    an initramfs. A plain `sync` would also wait for every volume and share."""
+    folders = [folder for folder in map(context.node.locate, SYSTEM_FOLDERS) if folder.exists()]
+    context.node.commands.run("sync", "--file-system", *map(str, folders), most_s=INSTALL_TIMEOUT_S)
 
 
 def record_new_packages(context: StepContext) -> None:
@@ -109,6 +118,7 @@ def remove_packages(context: StepContext, entries: Sequence[Entry]) -> bool:
         raise failure
     for name in remaining_names:
         context.emit(f"keeping the package {name}: other packages need it")
+    sync_system(context)
     return len(remaining_names) < len(present_names)
 
 
