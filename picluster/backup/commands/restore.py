@@ -127,12 +127,34 @@ def restore_over_ssh(
         if service is None:
             report = data_nodes.ask_node(request, node_name)
         elif confirm(build_restore_question(service, version, node_name, dict(destination.volumes)), yes=yes):
-            report = restore_on_node(data_nodes, service, node_name, request, listings)
+            with advise_if_left_stopped(data_nodes, service, node_name):
+                report = restore_on_node(data_nodes, service, node_name, request, listings)
         else:
             show_message("nothing was done")
             return 0
     show_lines(json.dumps(report.as_json) if as_json else report.text, verbatim=as_json)
     return 0 if report.is_well else 1
+
+
+@contextmanager
+def advise_if_left_stopped(data_nodes: DataNodes, service: Service, node: str) -> Iterator[None]:
+    """Add advice to a BackupError if the other nodes report that the restore on `node` has not started the service again."""
+    from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
+
+    try:
+        yield
+    except BackupError as error:
+        agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
+        agents.skip_nodes([node])
+        try:
+            views = agents.fetch_snapshot().services
+        except PiclusterError:
+            views = ()
+        app = service.app_name
+        if any(view.app_name == app and view.stopped and not (view.absence or view.order_stored_on) for view in views):
+            advice = f"{app} is still stopped. Run picluster start {app}, then repeat the restore"
+            raise BackupError(f"{str(error).rstrip('.')}. {advice}") from error
+        raise
 
 
 def restore_on_node(
