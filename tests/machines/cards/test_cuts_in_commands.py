@@ -1,6 +1,6 @@
 """The plug of one Pi, or of all, is pulled during each command that changes a node, and that of all right after its ✓.
 
-    the app comes back without the owner, in its old or its new state, with its data
+    the app comes back in its old or its new state, with its data: without the owner, unless `restore` says to start it
     the same command again finishes the work
     what had its ✓ is on the cards, and `up` has nothing to fix
 
@@ -98,6 +98,8 @@ class CutHouse(House):
             code = self.stage.ended(process, LONG_S)
             reader.join()
         print(f"$ picluster {line}\n{''.join(said)}exit code {code}", flush=True)
+        if line.startswith("restore") and "picluster start notes" in "".join(said):
+            self.owner.asks("start notes")
         return code
 
     def draw_moment(self, has_begun, within_s):
