@@ -42,9 +42,13 @@ def read_status(stage, code=None):
     return json.loads(stage.picluster("status", "--json", code=code).text)
 
 
-def list_reason_codes(stage, service):
+def list_reports(stage, service):
     [view] = [view for view in read_status(stage)["cluster"]["services"] if view["name"] == service]
-    return [reason["code"] for report in view["nodes"] for reason in report["reasons"]]
+    return view["nodes"]
+
+
+def list_reason_codes(stage, service):
+    return [reason["code"] for report in list_reports(stage, service) for reason in report["reasons"]]
 
 
 @founded("pi1", "pi2", "pi3", most_s=900.0)
@@ -65,7 +69,10 @@ def test_a_site_without_a_backend_is_down_and_the_owner_hears_of_it_once(stage):
         stage.picluster("up", "--yes", most_s=400.0)
         stage.until(lambda: fetch_status(stage, 80, "/name") == 200, "the site answers")
 
-        stage.pi("pi2").run("sh", "-ec", "touch /run/late; systemctl restart late")
+        # The executor looks every two seconds, so it can miss a restart that it has not ordered.
+        stage.pi("pi2").run("sh", "-ec", "touch /run/late; systemctl stop late")
+        stage.until(lambda: any(one["state"] == "stopped" for one in list_reports(stage, "late")), "the stop is seen")
+        stage.pi("pi2").run("systemctl", "start", "late")
         stage.until(lambda: "port-pending" in list_reason_codes(stage, "late"), "it starts until the site's port answers")
         stage.pi("pi2").run("rm", "/run/late")
         stage.until(lambda: not list_reason_codes(stage, "late"), "it runs")
