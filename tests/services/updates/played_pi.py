@@ -31,7 +31,7 @@ from picluster.services.updates.record import TrialOptions, UpdateRecord, Update
 from picluster.services.updates.requests import StageUpdate, TryUpdate
 from picluster.services.updates.system import actions, agent_calls, data, program, trial_unit, units, updater
 from picluster.services.updates.system.data import CopiedFiles
-from tests.core.conditions.snapshots import FAILED, RUNNING, cluster, once
+from tests.core.conditions.snapshots import FAILED, RUNNING, STOPPED, cluster, once
 from tests.support.virtual_time import VirtualTime
 
 HOME = '[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n[addresses.web]\naddress = "192.0.2.50"\n'
@@ -97,6 +97,8 @@ class PlayedPi:
         self.can_reload = False
         self.is_trying = False
         self.follows_in_s = 0.5
+        self.executor_follows_in_s = 0
+        """How much later than the agent the executor learns of a new container."""
         self._monkeypatch = monkeypatch
         self._planned = []
         self._hooks = {}
@@ -327,7 +329,7 @@ class PlayedPi:
             raise ControlError("refused")
         views = (
             once(
-                RUNNING if self._answers(unit) else FAILED,
+                RUNNING if self._answers(unit) else STOPPED if unit.since_s > self.clock.passed_s else FAILED,
                 name=name,
                 unit=unit.service.unit,
                 app=unit.service.app,
@@ -339,7 +341,7 @@ class PlayedPi:
         return SimpleNamespace(cluster=cluster(*views))
 
     def _follow_inventory(self):
-        now_s = self.clock.passed_s
+        now_s = self.clock.passed_s + self.executor_follows_in_s
         self.units = {
             service.name: self.units.get(service.name)
             or Unit(service, "deactivating stop", since_s=now_s, invocation=round(now_s * 100), answered_s=now_s)

@@ -387,6 +387,16 @@ def test_an_app_ends_with_all_containers_of_one_version(pi_with, fate):
         assert_settled(pi, "old", "old", ("wiki", "db"))
 
 
+@pytest.mark.parametrize("late_s", [0.3, 4])
+def test_a_container_is_not_restarted_before_the_executor_knows_its_new_dependency(pi_with, late_s):
+    pi = pi_with(app("wiki"))
+    unit = FileItem("/etc/systemd/system/container-db.service", b"[Service]")
+    pi.stage(names=("db", "wiki"), services=app("db", "wiki") + 'after = ["db"]\n', app="shop", more=[unit], with_data=False)
+    pi.executor_follows_in_s = late_s
+    assert pi.attempt().verdict is Verdict.PROVEN
+    assert [name for name, *_ in pi.starts] == ["db", "wiki"]
+
+
 def test_a_pi_without_a_trial_gets_the_containers_of_an_app(pi_with):
     pi = pi_with(app("wiki", "db"))
     pi.send(SetContainers("wiki", "shop", StoredInventory.read(HOME + app("wiki"))))

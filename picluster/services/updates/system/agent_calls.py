@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from picluster.agent.requests import CheckResult, RestartService, Updating
 from picluster.agent.system.control import ask, fetch_local_status
-from picluster.core.model.services import RunMode, Service
+from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceView
 from picluster.core.system.clock import BootClock
 from picluster.errors import ControlError, ProvisionError
@@ -33,6 +33,13 @@ def fetch_service_views() -> tuple[ServiceView, ...]:
 def fetch_container_names(app: str) -> set[str]:
     """Return the names of the app's containers that this node's agent knows."""
     return {view.name for view in fetch_service_views() if view.app == app}
+
+
+def has_executor_taken_up(names: Collection[str]) -> bool:
+    """Tell whether each of these services is starting or has started, unless the owner has stopped it."""
+    idle_states = (ServiceState.STOPPED, ServiceState.MISSING)
+    views = [view for view in fetch_service_views() if view.name in names and not view.stopped]
+    return all(any(report.state not in idle_states for report in view.nodes) for view in views)
 
 
 def restart_services(services: Sequence[Service]) -> None:

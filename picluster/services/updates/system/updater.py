@@ -38,6 +38,7 @@ from picluster.services.updates.system.agent_calls import (
     HOLD_S,
     fetch_container_names,
     fetch_service_views,
+    has_executor_taken_up,
     hold_address,
     release_hold,
     renew_hold_and_check_lease,
@@ -66,6 +67,8 @@ SHORT_WATCH_S = 3
 CRASHES_IN_AN_UNDO = 2
 QUIET_S = 900.0
 AGENT_S = 30.0
+EXECUTOR_S = 10.0
+"""A container that the executor has not taken up by then cannot start here, which the trial finds out."""
 POLL_S = 0.2
 
 
@@ -358,6 +361,11 @@ class Updater:
         ):
             if time.monotonic() > deadline_s:
                 raise ProvisionError(renew_hold_and_check_lease(services) or "the agent has not loaded its inventory")
+            time.sleep(POLL_S / 4)
+        # The executor learns of new containers later, and until then would start the others without waiting for them.
+        new_names = wanted_names - present_names
+        deadline_s = time.monotonic() + EXECUTOR_S
+        while new_names and not has_executor_taken_up(new_names) and time.monotonic() < deadline_s:
             time.sleep(POLL_S / 4)
         return [service for service in services if service.name in present_names]
 
