@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from picluster.controller.edits.findings import Finding, Notice, RenamedContainer
 from picluster.controller.edits.holdings import DataLocation, EditSituation, collect_used_volumes
-from picluster.controller.edits.renames import MountedFolder
+from picluster.controller.edits.renames import MountedFolder, find_replaced_services
 from picluster.controller.edits.volume_migrations import judge_incoming_folder
 from picluster.core.model.services import Service
 from picluster.provision.plan import Refusal
@@ -22,8 +22,9 @@ def judge_layers(
     """`homes` tells where each requested volume has its data from. The `refilled` ones get folders of other volumes."""
     origins = {name: home.volume.name for name, home in homes.items() if home}
     in_use = {service.layer.path for service in situation.installed_services if service.layer}
+    replaced = find_replaced_services(situation, successors)
     for old in situation.installed_services:
-        new = successors.get(old)
+        new = None if old in replaced else successors.get(old)
         if old.layer is None:
             continue
         if new is None or new.layer is None:

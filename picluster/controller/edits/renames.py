@@ -7,6 +7,7 @@ well have the same image, and the same paths in it.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 
 from picluster.controller.edits.holdings import EditSituation
 from picluster.core.frozen import frozen_dataclass
@@ -48,14 +49,31 @@ def match_edited_services(situation: EditSituation) -> dict[Service, Service]:
         if old.name in requested:
             successors[old] = requested[old.name]
         elif possible_successors:
-            successors[old] = max(
-                possible_successors,
-                key=lambda new, old=old: (  # type: ignore[misc]
-                    _strip_app_name(new) == _strip_app_name(old),
-                    _map_targets_to_folders(new) == _map_targets_to_folders(old),
-                ),
-            )
+            successors[old] = max(possible_successors, key=partial(_rank_likeness, old))
     return successors
+
+
+def find_replaced_services(situation: EditSituation, successors: Mapping[Service, Service]) -> set[Service]:
+    """Return the services whose successor is more like another one beside them. That one is renamed, and they are removed.
+
+    The rules for leases and mounts still apply to them, since the successor uses their volume.
+    """
+
+    def rank(old: Service, new: Service) -> tuple[bool, ...]:
+        has_same_image = len({service.container.image for service in (old, new) if service.container}) == 1
+        return *_rank_likeness(old, new), has_same_image
+
+    return {
+        old
+        for _, inventory in situation.list_inventories()
+        for old in inventory.services
+        if (new := successors.get(old)) and new.name != old.name
+        if any(successors.get(other) == new and rank(other, new) > rank(old, new) for other in inventory.services)
+    }
+
+
+def _rank_likeness(old: Service, new: Service) -> tuple[bool, bool]:
+    return _strip_app_name(new) == _strip_app_name(old), _map_targets_to_folders(new) == _map_targets_to_folders(old)
 
 
 def find_moved_folders(successors: Mapping[Service, Service]) -> dict[MountedFolder, MountedFolder]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from picluster.controller.edits.findings import Finding, Notice, RefusalCode, RequiredNodes, RequiredStop, join_unique_names
 from picluster.controller.edits.holdings import EditSituation, FirstStart, runners
-from picluster.controller.edits.renames import list_data_mounts, map_mounted_folders
+from picluster.controller.edits.renames import find_replaced_services, list_data_mounts, map_mounted_folders
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, image_folder, is_within
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.apps import apps_of
@@ -16,9 +16,10 @@ from picluster.sites.settings import HTTP_PORTS, Sites
 
 def judge_services(situation: EditSituation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
     """Yield the notices, stops and refusals for each installed service that the edit removes, renames or changes."""
+    replaced = find_replaced_services(situation, successors)
     for old, nodes in situation.installed_services.items():
         new = successors.get(old)
-        if new is None:
+        if new is None or old in replaced:
             yield Notice(f"{old.name} will be stopped and removed")
         elif old.name != new.name:
             images = {service.container.image for service in (old, new) if service.container}

@@ -141,3 +141,13 @@ def test_a_node_that_was_off_brings_no_outdated_layer_back(tmp_path, keys):
     present = (app("wiki", more=keys), WEB)
     *_, verdict = judge(tmp_path, present, present, outdated=(app("wiki"), BARE))
     assert (verdict.carries, [notice for notice in verdict.notices if "outside its mounts" in notice]) == ((), [])
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+@pytest.mark.parametrize("kept", [WEB, BARE])
+def test_a_container_that_is_removed_beside_a_rename_is_not_renamed_too(tmp_path, kept, is_first):
+    before = kept.replace("services:\n", "services:\n" + SIDE) if is_first else kept + SIDE
+    *_, verdict = judge(tmp_path, (app("wiki"), before), (app("wiki"), kept.replace(" web:", " front:")))
+    assert [rename.old for rename in verdict.renames] == ["wiki-web"]
+    assert [notice for notice in verdict.notices if "wiki-db" in notice and "front" in notice] == []
+    assert any("wiki-db" in notice and "removed" in notice for notice in verdict.notices)
