@@ -7,6 +7,7 @@ Not covered: 4096-byte sectors, rereading the partition table, and Ubuntu's imag
 from __future__ import annotations
 
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 from tests.machines.cluster.reports import check_nothing_to_do
 from tests.machines.reports import parse_json
@@ -93,9 +94,10 @@ def test_cards_are_taken_in_as_they_appear_and_a_strange_one_is_not(stage: Flash
     wheels.mkdir()  # nothing is in it, so that pip does not look for an index where there is none
     with stage.begun("up", "--yes", "--wait", "3m", "--json", "--wheels", str(wheels)) as up:
         stage.begin("pi1", "pi2", "pi3")
+        reading = ThreadPoolExecutor().submit(up.stdout.read)  # The report may not fit into the pipe.
         code = stage.ended(up, 180.0)
-        assert up.stdout is not None
-        said = up.stdout.read()
+        said = reading.result()
+    print(f"the report has {len(said)} characters")
     assert code == 0, said
     assert parse_json(said)["report"]["holders"]["web"] in stage.names
     keys = {stage.host_key(name) for name in stage.names}
@@ -193,4 +195,4 @@ def is_found_as_a_fresh_card(stage: FlashedStage) -> None:
     stage.until(is_found, "pi1 is found as a fresh card", LOOKS_S)
     assert (found["cluster"], found["node"], found["serial"]) == ("home", "pi1", stage.flashed.serial("pi1"))
     assert found["model"] == images.MODEL
-    assert found["next"] == "picluster up home.toml --limit pi1"
+    assert found["next"] == "picluster up home.toml"
