@@ -246,7 +246,11 @@ class History(ExitStack):
     def port(self):
         self._is_private = not self._is_private
         (self._stage.desk / "wiki/compose.yml").write_text(WIKI.replace("{private}", "127.0.0.1:" * self._is_private))
-        self._owner.asks("up --yes", 0)
+        keys = self._keys()
+        needs_list = not self._is_private and "house" in keys["addresses"] and "old_addresses" not in keys
+        self._owner.asks("up --yes", 2 if needs_list else 0)
+        if needs_list:
+            self.senders()
 
     def app(self):
         others = {app: place for app, place in self._list_containers().items() if app != "worker"}
