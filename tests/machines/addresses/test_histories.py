@@ -81,6 +81,7 @@ EXPLAINED = {
     r"table table \S+ (filter|nat|mangle|netavark)$|(interface|address|route) .*podman0": "Podman keeps these after use",
     r"table table \S+ picluster-(waiting|door|services)$": "the gate makes these at their first use, and they are empty",
     r"running container-\S+ failed$": "systemd remembers that a unit was killed, until its next start",
+    r"running picluster-verify\.\w+ (running|waiting)$": "the card is verified shortly after each boot",
     r"rule .* socket cgroupv2 ": "nft lists only the number of a control group",
 }
 """The differences that are no bugs."""
