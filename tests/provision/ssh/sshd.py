@@ -160,7 +160,7 @@ class Sshd:
     def __enter__(self) -> Self:
         with (self.place / "log").open("ab") as log:
             self._process = subprocess.Popen(self._command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        until(self._answers, self.log)
+        until(self.answers, self.log)
         return self
 
     def __exit__(self, *error: object) -> None:
@@ -227,7 +227,7 @@ class Sshd:
         )
         return [*OWN_MOUNTS, "sh", "-c", script, "sh", str(self.place), *sshd]
 
-    def _answers(self) -> bool:
+    def answers(self) -> bool:
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.port), timeout=1):
             return True
         return False

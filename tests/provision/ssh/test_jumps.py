@@ -15,7 +15,7 @@ import pytest
 from picluster.errors import AccessError, TrustError
 from picluster.provision.ssh.user_config import UserSshConfig
 from picluster.provision.steps import Blob
-from tests.patience import PATIENCE_S
+from tests.patience import PATIENCE_S, until
 from tests.provision.ssh.scene import ALONE, HASTE, IMPATIENCE, Controller, admitted, within
 from tests.provision.ssh.sshd import PI, Sshd, free_port, reason_to_skip, running
 from tests.support.python import PYTHON_WORD
@@ -103,6 +103,7 @@ def test_a_jump_host_that_may_not_lead_on(tmp_path: Path, sshd: Sshd) -> None:
 def test_a_jump_host_that_is_not_there(tmp_path: Path, sshd: Sshd) -> None:
     with running() as jump_host:
         controller = through(tmp_path, sshd, jump_host, known_as_proxy(jump_host))
+    until(lambda: not jump_host.answers(), lambda: "its port is open")  # A child that was just forked has its socket too.
     said = controller.why_not(sshd.port)
     assert re.search("cannot log in to the jump host: .* refused the connection: the machine is up", said)
 
