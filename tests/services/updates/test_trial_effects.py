@@ -20,6 +20,7 @@ from picluster.services.updates.node_paths import FAILED, RUN, SKIPPED, run_path
 from picluster.services.updates.record import Conclusion, Phase, TrialResult, UpdateVolume, Verdict
 from picluster.services.updates.requests import FinishUpdate, GetLastUpdate, IsAtWork, SetContainers, StageRollback
 from picluster.services.updates.system import data, updater
+from picluster.services.updates.system.agent_calls import has_executor_taken_up
 from picluster.services.updates.system.files import UpdateFiles
 from tests.services.updates.played_pi import HOME, WIKI, Behaviour, app
 from tests.support.tables import cases
@@ -500,3 +501,10 @@ def test_an_undo_keeps_the_inventory_of_the_version_that_runs(pi):
         pi.send(FinishUpdate("wiki", "new", Conclusion.OLD))
     [file] = pi.node.state_path("updates/wiki").iterdir()
     assert (file.read_text(), file.stat().st_mode & 0o777) == (HOME + WIKI, 0o600)
+
+
+def test_a_silent_agent_is_no_sign_that_a_container_starts(pi):
+    assert has_executor_taken_up(["wiki"])
+    assert not has_executor_taken_up(["wiki", "db"])
+    pi.has_agent = False
+    assert not has_executor_taken_up(["wiki"])

@@ -38,8 +38,11 @@ def fetch_container_names(app: str) -> set[str]:
 def has_executor_taken_up(names: Collection[str]) -> bool:
     """Tell whether each of these services is starting or has started, unless the owner has stopped it."""
     idle_states = (ServiceState.STOPPED, ServiceState.MISSING)
-    views = [view for view in fetch_service_views() if view.name in names and not view.stopped]
-    return all(any(report.state not in idle_states for report in view.nodes) for view in views)
+    return set(names) <= {
+        view.name
+        for view in fetch_service_views()
+        if view.stopped or any(report.state not in idle_states for report in view.nodes)
+    }
 
 
 def restart_services(services: Sequence[Service]) -> None:
