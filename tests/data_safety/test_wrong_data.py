@@ -183,6 +183,13 @@ def test_an_app_whose_first_up_was_interrupted_does_not_start_empty_on_a_new_car
     play((kind,), [("swap", 0), ("cut_up", cut), ("back_up",), *after, END], print)
 
 
+@pytest.mark.parametrize("moment", [3, 5, 7])
+@pytest.mark.parametrize("after", [[("replace_node", 2)], [("new_card", 2), ("up_on", 2)], [("new_card", 2), ("up",)]])
+def test_an_app_does_not_start_empty_when_the_last_pi_that_knew_its_data_is_replaced(after, moment):
+    new_cards = [("new_card", 1), ("new_card", 0), ("up_while_a_pi_dies", moment)]
+    play(("mounted", "copied"), [("back_up",), *new_cards, *after, END], print)
+
+
 @pytest.mark.parametrize("first", [0, 12])
 def test_random_stories_have_no_fault(first):
     assert [

@@ -75,12 +75,7 @@ class NodeNotes:
             and (names := list_volumes_to_note(self.now, node)) != holdings_by_node[node].new_volumes
         }
         self.step(new_volumes, lambda node: NoteNewVolumes(self.who, new_volumes[node]))
-        held = {
-            node: services
-            for node in self.planned
-            if node in holdings_by_node
-            and (services := [*self._list_services_to_hold(), *self._list_renamed_held_services(node)])
-        }
+        held = {node: services for node in holdings_by_node if (services := self._list_services_to_hold_on(node))}
         self.step(held, lambda node: AwaitRestores(self.who, held[node]))
         freed_paths = {path for node, path in guessed if path not in needs.collect_binding_needs(node)}
         return [
@@ -191,32 +186,36 @@ class NodeNotes:
 
         Only single-instance services count. The list is empty if no node has a new card.
         """
+        awaited = {name for holdings in self.now.seen.values() for name in holdings.awaited}
+        return [
+            service
+            for service in self.now.asked.services
+            if service.run is RunMode.ONCE and self._list_nodes_with_new_cards()
+            if service.name in awaited or self._may_have_lost_data(service)
+        ]
+
+    def _list_services_to_hold_on(self, node: str) -> list[Service]:
+        """A node outside this run counts too: a new card's vote can be all that it lacks to start a service empty."""
+        if node in self.planned:
+            return [*self._list_services_to_hold(), *self._list_renamed_held_services(node)]
+        is_set_up = self.now.seen[node].inventory is not None
+        return [service for service in self._list_services_to_hold() if is_set_up and self._may_have_lost_data(service)]
+
+    def _may_have_lost_data(self, service: Service) -> bool:
+        """Return whether one of the service's existing copied volumes may have had data of which only the backups know.
+
+        The voters may have got their new cards one after the other, while it did not run.
+        """
         situation = self.now
-        needs = self._make_folder_needs(self.now.seen)
-        awaited = {name for holdings in situation.seen.values() for name in holdings.awaited}
-
-        def may_have_lost_data(volume: Volume) -> bool:
-            """Return whether an existing copied volume may have had data of which only the backups know.
-
-            The voters may have got their new cards one after the other, while its service did not run.
-            """
-            if is_known_as_unused(situation, volume.name):
-                return False
-            is_old = all(volume.name in collect_used_volumes(inventory) for _, inventory in situation.list_inventories())
-            is_unknown = not situation.latest_record(volume.name).had_data and not any(
-                holdings.journal for holdings in situation.seen.values()
-            )
-            return volume.is_copied and is_old and is_unknown and needs.may_be_in_backups(volume)
-
-        single_services = (service for service in situation.asked.services if service.run is RunMode.ONCE)
-        return (
-            [
-                service
-                for service in single_services
-                if service.name in awaited or any(map(may_have_lost_data, service.volumes))
-            ]
-            if self._list_nodes_with_new_cards()
-            else []
+        needs = self._make_folder_needs(situation.seen)
+        is_editing = any(holdings.journal for holdings in situation.seen.values())
+        return not is_editing and any(
+            volume.is_copied
+            and not is_known_as_unused(situation, volume.name)
+            and all(volume.name in collect_used_volumes(inventory) for _, inventory in situation.list_inventories())
+            and not situation.latest_record(volume.name).had_data
+            and needs.may_be_in_backups(volume)
+            for volume in service.volumes
         )
 
     def _list_renamed_held_services(self, node: str) -> list[Service]:
