@@ -33,7 +33,7 @@ STEPS: dict[UnitStep, Callable[..., int]] = {
     UnitStep.MAKE_FOLDERS: _make_folders,
     UnitStep.PREPARE_FIREWALL: packet_rules.prepare_firewall,
     UnitStep.PREPARE_DECOY: packet_rules.restore_firewall,
-    UnitStep.ALLOW_VPN_NETWORKS: packet_rules.restore_firewall,
+    UnitStep.ALLOW_VPN_NETWORKS: lambda _template: packet_rules.restore_firewall(),  # the VPN of 0.6.0 and 0.7.0
     UnitStep.RESERVE_PORTS: packet_rules.reserve_ports,
     UnitStep.AWAIT_PORT: node.await_port,
     UnitStep.NETWORK_HOOK: partial(run_hook, "network"),
