@@ -49,6 +49,7 @@ class StatusReporter:
         """The task, view, state and reason for a wait in the queue with which each was last compared."""
         self._last_report_ns = 0
         """When all reports were last built anew."""
+        self._first_due_ns = 0
 
     @property
     def due_ns(self) -> int:
@@ -80,8 +81,8 @@ class StatusReporter:
         ]
         if unexplained and now_ns < self._last_report_ns + 2 * STATUS_NS:
             return  # systemd's answer causes the next turn
-        if not self._last_report_ns and any(view.has_processes and view.state == UNKNOWN for view in views.values()):
-            return  # an earlier executor has started it, and it would seem to start again
+        if not self._last_report_ns and self._awaits_first_states(now_ns, views):
+            return
         if is_due := now_ns >= self.due_ns:
             self._last_report_ns = now_ns
             self._sources.clear()
@@ -101,6 +102,18 @@ class StatusReporter:
                 self._sent[task.name] = self._add_version(renewed.get(task.name) or self._build_report(now_ns, task.name))
         if is_due or changed_apps:
             self._world.agent.say(Status(tuple(self._sent[task.name] for task in tasks)))
+
+    def _awaits_first_states(self, now_ns: int, views: Mapping[str, UnitView]) -> bool:
+        """Tell whether a service may have run before this executor, and would seem to start again.
+
+        Only the processes of single-instance services are known, so for others the wait is limited.
+        """
+        self._first_due_ns = self._first_due_ns or now_ns + STATUS_NS
+        return any(
+            view.has_processes or (now_ns < self._first_due_ns and not self._monitor.has_started(name))
+            for name, view in views.items()
+            if view.state == UNKNOWN
+        )
 
     def _is_news(self, report: ServiceReport) -> bool:
         sent = self._sent.get(report.service)

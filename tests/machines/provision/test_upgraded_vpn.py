@@ -54,6 +54,8 @@ def test_the_vpn_outlasts_an_upgrade_and_a_flush(stage):
     with tunnel(phone, stage.desk / "phone.conf"), socket.create_server((SWITCH, 8080)) as printer:
         run(stage, "upgrade", "--yes")
         upgraded = list_rules("the upgrade")
+        events = "\n".join(run_everywhere("journalctl --output=cat --unit=picluster")).splitlines()
+        assert {line.split()[0] for line in events if " service-up " in line or " service-down " in line} == {"info"}
         run_everywhere("systemctl reload wg-quick@picluster")
         assert list_rules("a reload by the earlier drop-ins") == upgraded
         run(stage, "up", "--yes")

@@ -581,6 +581,17 @@ def test_a_new_executor_does_not_report_a_running_service_as_starting(board):
     assert board.said == []
 
 
+@pytest.mark.parametrize("task", [HOME, NAMES], ids=["once", "everywhere"])
+def test_a_new_executor_waits_a_moment_for_the_state_of_a_service_whose_processes_it_cannot_see(tmp_path, task):
+    board = Board(tmp_path / "leases")
+    board.systemd.states[task.unit] = ""
+    board.hears(Guard((task,)))
+    assert board.said == []
+    board.now_ns += 3 * S
+    board.hears(Guard((task,)))
+    assert board.told().keys() == {task.name}
+
+
 def test_a_new_executor_does_not_report_a_running_service_as_stopping_before_its_first_renewal(board):
     board.holds(HOME, 1)
     restarted(board, away_s=1)
