@@ -6,6 +6,7 @@ import os
 import resource
 import signal
 import sys
+import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,6 +21,8 @@ LIBRARIES = ("asyncio", "hypothesis.strategies", "paramiko", "pdb", "rich.consol
 OPTIONS = ("-x", "--assert=plain", "--tb=no", "-p", "no:cacheprovider", "-m", "not scenario and not machine and not timed")
 MEMORY_BYTES = 4_000_000_000
 """A mutant may want all that there is."""
+STACK_BYTES = 1 << 20
+"""Stacks count towards that limit, and the usual 8 MB would end tests with hundreds of threads."""
 TIDYING_S = 10.0
 """For the fixtures of a run that is broken off."""
 COLLECTION = ""
@@ -98,6 +101,7 @@ def _be_pytest(files, plugin):
     os.setsid()
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES, MEMORY_BYTES))
+    threading.stack_size(STACK_BYTES)
     nowhere = os.open(os.devnull, os.O_RDWR)
     for descriptor in range(3):
         os.dup2(nowhere, descriptor)
