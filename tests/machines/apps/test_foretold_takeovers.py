@@ -98,14 +98,17 @@ def install(table):
         (stage.desk / row.name).mkdir()
         (stage.desk / row.name / "compose.yml").write_text(row.format_compose())
         text += APP.format(row.name, NUMBERS[row.name]).replace('"4 s"', '"10 s"') + row.keys
-    inventory.write_text(text)
     for node in ("pi1", "pi2"):
         stage.world.wait_for_ssh(node)
         for path, program in PROGRAMS.items():
             table.run(node, f"printf %s {shlex.quote(program)} >{path}")
         table.run(node, "\n".join(row.on_both for row in ROWS))
     table.run("pi2", DELAY_REHEARSALS)
+    owner.asks("up --yes", 0)
+    owner.asks("standby pi2", 0)  # an app without any data may begin on whichever Pi is ready first
+    inventory.write_text(text)
     owner.asks("up --yes --no-rehearsal")
+    owner.asks("active pi2", 0)
     table.until_each("works", ROWS, table.works_at_home, 120)
     return owner
 
