@@ -78,7 +78,11 @@ TARGETS = {
         "services/install/test_desired_services.py volumes/install",
     ),
     "controller/recovery": Target("controller/recovery/**", "controller/recovery/**", "data_safety"),
-    "core/conditions": Target("core/conditions", "core/conditions core/texts", "monitoring/doctor lights"),
+    "core/conditions": Target(
+        "core/conditions",
+        "core/conditions core/texts",
+        "monitoring/doctor lights sites/test_outages.py services/rehearsals/test_fresh_layers.py",
+    ),
     "doctor": Target("monitoring/doctor", "monitoring/doctor", "monitoring/commands"),
     "failover": Target(
         "failover failover/membership core/model/timing.py",
@@ -90,7 +94,7 @@ TARGETS = {
     "notifications/rules": Target(
         "notifications/rules",
         "notifications notifications/rules notifications/commands notifications/system/test_state.py",
-        "notifications/rules/test_delivery.py notifications/rules/test_upkeep.py",
+        "notifications/rules/test_delivery.py notifications/rules/test_upkeep.py sites/test_outages.py",
         "notifications/rules/test_outages.py",
     ),
     "outages": Target(

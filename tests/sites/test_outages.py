@@ -12,7 +12,7 @@ from picluster.core.conditions.sites import EVERY_SITE, make_site_reason
 from picluster.core.conditions.survival import judge_survival
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held, Services
-from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceState
+from picluster.core.model.services import RunMode, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import Health
 from picluster.inventory import load
 from picluster.notifications.rules.absences import Absences
@@ -84,6 +84,17 @@ def test_what_counts_as_down_after_fifteen_seconds(snapshot, answers, down):
     outages = SiteOutages("pi1", SITES)
     assert watch(outages, snapshot, answers, range(15)) == set()
     assert watch(outages, snapshot, answers, range(15, 600)) == down
+
+
+@pytest.mark.parametrize(("run", "down"), [(RunMode.ONCE, set()), (RunMode.EVERYWHERE, {URL})])
+def test_a_site_waits_for_the_failover_of_its_single_instance(run, down):
+    snapshot = take()
+    unheld = replace(snapshot.addresses[0], name="photos", holder=None)
+    services = tuple(
+        replace(view, run=run, address="photos") if view.name == "photos" else view for view in snapshot.services
+    )
+    snapshot = replace(snapshot, addresses=(*snapshot.addresses, unheld), services=services)
+    assert watch(SiteOutages("pi1", SITES), snapshot, SILENT, range(60)) == down
 
 
 def test_only_an_answer_ends_an_outage():

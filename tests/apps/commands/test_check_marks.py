@@ -194,6 +194,14 @@ def test_a_second_server_for_one_database_is_refused(desk, capsys):
     assert desk.path.read_text() == HOME + APP
 
 
+@pytest.mark.parametrize(("mode", "is_doubtful"), [("rw", True), ("ro", False)])
+def test_two_apps_may_run_one_program_on_files_that_neither_writes(desk, capsys, mode, is_doubtful):
+    write_service(desk, f"{WEB}, volumes: ['/srv/pages:/pages:{mode}']")
+    write_service(desk, f"image: a, ports: [81], volumes: ['/srv/pages:/pages:{mode}']", app="gate")
+    assert main(["services", "add", "./gate", "--yes"]) == 0
+    assert ("the same program on the same files" in " ".join(capsys.readouterr().out.split())) == is_doubtful
+
+
 @pytest.mark.parametrize(
     ("socket", "step"), [("docker.sock", "services remove tool"), ("podman/podman.sock", "picluster up")]
 )

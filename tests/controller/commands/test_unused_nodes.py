@@ -8,6 +8,8 @@ from picluster.controller.cluster.more_nodes import add_targets, list_further_no
 from picluster.controller.commands.address_holder import refuse_unlisted_node
 from picluster.controller.commands.balance import list_offers
 from picluster.core.balance import PlannedMove
+from picluster.core.conditions.notes import encode_reasons
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.snapshot import NodeState
 from picluster.errors import PiclusterError
 from picluster.inventory import load
@@ -80,6 +82,11 @@ def offers_of(tmp_path, places, **changes):
 )
 def test_an_edit_is_offered_only_if_it_makes_the_spread_more_even(tmp_path, holders, offers):
     assert offers_of(tmp_path, {app: f"pi{number}" for app, number in zip("abcd", holders, strict=False)}) == offers
+
+
+@pytest.mark.parametrize("node", [{"maintenance_s": 0}, {"note": encode_reasons(make_reason(Code.LINK_LOSSY, 20))}])
+def test_a_pi_in_maintenance_or_with_a_lossy_link_is_not_offered(tmp_path, node):
+    assert offers_of(tmp_path, dict.fromkeys("abc", "pi1"), node=node) == []
 
 
 def test_nothing_is_offered_while_a_pi_is_away(tmp_path):

@@ -97,6 +97,10 @@ def test_the_sites_get_the_web_ports_only_of_a_floating_address(tmp_path):
     assert describe(read(tmp_path, let_float(tmp_path, HOME + SITE))) == ["80/tcp 192.168.1.50", "443/tcp 192.168.1.50"]
 
 
+def test_an_address_that_never_served_the_sites_does_not_lead_to_them(tmp_path):
+    assert describe(read(tmp_path, let_float(tmp_path, HOME) + SITE)) == []
+
+
 def test_giving_the_address_back_restores_the_inventory(tmp_path):
     text = let_float(tmp_path, HOME + APP)
     inventory = read(tmp_path, text)

@@ -15,7 +15,8 @@ from picluster.failover.wire.fragments import Reassembly, split_into_fragments
 from picluster.inventory import load
 from picluster.services.witness.system.knocks import knock, silence_port
 from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
-from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, UNHEALTHY, cluster, once
+from picluster.sites.settings import REVERSE_PROXY
+from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, UNHEALTHY, cluster, everywhere, once
 from tests.services.old_addresses.test_packet_rules import NODES, House
 
 HOME = """[cluster]
@@ -42,6 +43,7 @@ WAY = Way("pi1", "wiki", "192.0.2.50", (80, 443), 7654)
         (PUBLISHED, once(), {}, DECOYS | {("192.0.2.50", 8080)}),
         (PUBLISHED, once(STARTING), {}, DECOYS),
         (PUBLISHED, once((UNHEALTHY, Code.UNREACHABLE)), {}, DECOYS | {("192.0.2.50", 8080)}),
+        (PUBLISHED, once(UNHEALTHY), {}, DECOYS),
         (PUBLISHED, once(STOPPED), {"pi1": SILENT}, {("192.0.2.12", DECOY_PORT)}),
         ('ports = ["53:53/udp"]', once(), {}, DECOYS),
         ('network = "host"\ncheck = { tcp = 8123 }', once(), {}, set()),
@@ -52,6 +54,12 @@ WAY = Way("pi1", "wiki", "192.0.2.50", (80, 443), 7654)
 def test_the_places_at_which_a_node_knocks(keys, view, nodes, places):
     ways = list_ways(load(HOME + keys, "home.toml"), cluster(view, **ENDPOINTS | nodes), "pi3")
     assert {place for way in ways for place in way.places} == places
+
+
+def test_the_reverse_proxy_is_tried_at_the_web_ports():
+    inventory = load(HOME.partition("[services")[0] + '[sites."nas.home"]\nto = "192.0.2.4:80"\n', "home.toml")
+    ways = list_ways(inventory, cluster(everywhere(name=REVERSE_PROXY), **ENDPOINTS), "pi3")
+    assert {(way.address, way.ports) for way in ways} == {("192.0.2.50", (80, 443)), ("192.0.2.12", (80, 443))}
 
 
 @pytest.mark.parametrize("keys", ["", 'ports = ["9090:80"]', 'network = "host"\nports = ["9090"]'])
