@@ -56,6 +56,13 @@ def test_the_verdict_needs_no_control_on_the_holder(tmp_path, result, proof, cel
     assert "sesame" not in repr(home.snapshot())
 
 
+def test_a_plain_rehearsal_mentions_no_fresh_layer(tmp_path):
+    home = Home(tmp_path)
+    home.pis["pi2"].results = [PASSES]
+    assert home.run(300) == "tried"
+    assert [row.successor for row in list_calm_apps(home.snapshot())] == ["pi2, tried"]
+
+
 def test_a_finding_ends_with_the_next_result_or_with_its_app(tmp_path):
     def write(keys, others):
         write_failing_layers(keys, others, tmp_path / "notes")
