@@ -1,7 +1,7 @@
 """The plug of one Pi, or of all, is pulled during each command that changes a node, and that of all right after its ✓.
 
     the app comes back in its old or its new state, with its data: without the owner, unless `restore` says to start it
-    the same command again finishes the work
+    the same command again finishes the work, or `up` if an export has already handed the app over
     what had its ✓ is on the cards, and `up` has nothing to fix
 
 `PICLUSTER_SEED` chooses the moments and the Pis; without it, each run draws new ones. `PICLUSTER_ROUNDS` names some rounds.
@@ -20,12 +20,14 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.app_marks import AppPlace
 from picluster.core.conditions.reasons import Code
 from tests.docker_judge import images as probes
 from tests.loops import loop_device, write_lsblk
 from tests.machines.cards.house import HOSTS, PROGRAM_FILES, House, draw_seed, house_of
 from tests.machines.cluster.test_worst_days import LONG_S, PIS
 from tests.machines.moves import test_interrupted_moves
+from tests.machines.moves.reports import read_marks
 from tests.machines.moves.test_interrupted_moves import _parts  # noqa: F401
 from tests.machines.moves.test_moving_in import old_machine
 from tests.machines.reports import find_reasons
@@ -337,7 +339,9 @@ def move_with_cuts(house, docker, line, moment, side, pages):
     print(f"after the cut, it runs on {sides}")
     assert len(sides) == 1 or (not sides and "picluster " in house.owner.asks("ps diary"))
     if code:
-        house.repeat(line)
+        # A cut after the handover fails only the export's last part, which removes the app's units and address.
+        mark = read_marks(house.stage).get("diary")
+        house.repeat(UP if mark and mark.place is AppPlace.GIVEN_AWAY else line)
     house.cut_after_success()
     house.until_served()
     house.stage.until(lambda: list_sides(house.stage, docker) == [side], f"it runs on {side}", 120.0)
