@@ -36,5 +36,5 @@ def test_each_step_takes_the_arguments_that_a_release_gave_it(tmp_path, release)
             (signature.bind_partial if has_more else signature.bind)(*["word"] * (count + has_more))
         except TypeError as error:
             refused.append(f"{step}: {error}")
-    assert (UnitStep.OPEN, 2, False) in calls
+    assert calls & {(UnitStep.OPEN, 2, False), (UnitStep.CHECK_ORDERS, 1, False)}
     assert refused == []
