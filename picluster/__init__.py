@@ -10,7 +10,7 @@ TYPE_CHECKING = False  # typing takes long to import, and small programs start w
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 
 class _OldNames:

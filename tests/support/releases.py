@@ -17,6 +17,7 @@ RELEASES = {
     "0.6.0": "b9b337bb",
     "0.7.0": "c718d123",
     "0.8.0": "9a2557ff",
+    "0.9.0": "4207c711",
 }
 GIT = ("git", "-c", "safe.directory=*", "-C", str(PROJECT))
 

@@ -215,6 +215,12 @@ def test_an_updated_app_of_0_8_0(stage):
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_an_updated_app_of_0_9_0(stage):
+    (stage.desk / "compose.yml").write_text(COMPOSE)
+    upgrade_after_an_update(stage, "0.9.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_what_an_app_of_0_4_0_has_in_a_volume_of_its_image_goes_into_its_copied_volume(stage):
     """Each Pi has its own folder for it, and the upgrade moves the address."""
     images, settings = (
