@@ -61,6 +61,8 @@ class Behaviour:
     logs: object = None
     """Gives the line that it logs at this age."""
     works: object = lambda: True
+    ports: object = None
+    """The node's ports at which it answers, if not the one in `PORTS`."""
 
 
 @dataclass
@@ -262,7 +264,13 @@ class PlayedPi:
         return is_up and behaviour.works()
 
     def _check(self, check):
-        return "" if int(check.target[0]) in map(PORTS.get, self.serving) else "refused"
+        open_ports = [
+            port
+            for name in self.serving
+            for ports in (self._behaviour_of(self.units[name]).ports,)
+            for port in ((PORTS[name],) if ports is None else ports)
+        ]
+        return "" if int(check.target[0]) in open_ports else "refused"
 
     def _enter(self, unit, state):
         unit.state = state

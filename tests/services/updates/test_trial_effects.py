@@ -11,12 +11,16 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.core.model.backup import REFILLING_MARKER
+from picluster.core.model.containers import Port
 from picluster.core.model.service_notes import note_path, seed_note_name
+from picluster.core.model.services import RunMode, Service
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
+from picluster.provision.remote.edits.places import INVENTORY
 from picluster.services.rehearsals.system import update_rehearsal
 from picluster.services.updates.items import FileItem, ImageItem
 from picluster.services.updates.node_paths import FAILED, RUN, SKIPPED, run_path
+from picluster.services.updates.port_choice import choose_port_check
 from picluster.services.updates.record import Conclusion, Phase, TrialResult, UpdateVolume, Verdict
 from picluster.services.updates.requests import FinishUpdate, GetLastUpdate, IsAtWork, SetContainers, StageRollback
 from picluster.services.updates.system import data, updater
@@ -100,7 +104,54 @@ def test_a_service_without_a_check_is_judged_by_its_port(pi_with, answered_befor
     pi = pi_with(app("wiki").replace("check = { tcp = 8001 }", 'ports = ["8001"]'))
     pi.behaviours["wiki", "old"] = Behaviour(works=lambda: answered_before)
     pi.behaviours["wiki", "new"] = Behaviour(answers_s=inf)
-    assert pi.update(with_data=False).verdict is verdict
+    result = pi.update(with_data=False)
+    assert (result.verdict, len(result.notes)) == (verdict, int(not answered_before))
+
+
+def with_ports(section, ports):
+    return section.replace("check = { tcp = 8001 }", f"ports = {ports}")
+
+
+@cases(
+    "before, open_before, after, open_after, verdict, is_checked",
+    {
+        "both numbers change by mistake": (["80:80"], [80], ["81:81"], [], Verdict.UNDONE, True),
+        "both numbers change with the program": (["80:80"], [80], ["81:81"], [81], Verdict.PROVEN, True),
+        "another published port, and a broken image": (["80:80"], [80], ["81:80"], [], Verdict.UNDONE, True),
+        "another published port": (["80:80"], [80], ["81:80"], [81], Verdict.PROVEN, True),
+        "the image has moved its port": (["80:80"], [80], ["80:80"], [], Verdict.UNDONE, True),
+        "a new first entry": (["80:80"], [80], ["81:81", "80:80"], [80], Verdict.UNDONE, True),
+        "a first port": ([], [], ["81:81"], [], Verdict.UNDONE, True),
+        "a failed repair of a silent port": (["80:80"], [], ["80:81"], [], Verdict.UNDONE, True),
+        "a silent port gets another number": (["80:80"], [], ["81:80"], [], Verdict.PROVEN, False),
+        "the second port works on": (["80:80", "81:81"], [81], ["80:80", "82:81"], [82], Verdict.PROVEN, True),
+        "the second port breaks": (["80:80", "81:81"], [81], ["80:80", "81:81"], [], Verdict.UNDONE, True),
+        "the last port is removed": (["80:80"], [80], [], [], Verdict.PROVEN, True),
+    },
+)
+def test_each_version_is_asked_at_its_own_port(pi_with, before, open_before, after, open_after, verdict, is_checked):
+    pi = pi_with(with_ports(app("wiki"), before))
+    pi.behaviours["wiki", "old"] = Behaviour(ports=open_before)
+    pi.behaviours["wiki", "new"] = Behaviour(ports=open_after)
+    result = pi.update(services=with_ports(app("wiki"), after), with_data=False)
+    assert (result.verdict, result.is_down, not result.notes) == (verdict, False, is_checked)
+
+
+def test_silence_at_an_address_that_has_gone_excuses_nothing():
+    old, new = (
+        Service("wiki", "wiki.service", RunMode.ONCE, "web", ports=(Port(80, 80, at=at),))
+        for at in ("192.0.2.50", "192.0.2.51")
+    )
+    assert choose_port_check(new, old, lambda _check: "no route") == new.port_check
+
+
+@cases("section", {"a container": app("wiki"), "a unit": WIKI})
+def test_a_wrong_port_is_refused_again_although_the_inventory_has_kept_it(pi_with, section):
+    pi = pi_with(with_ports(section, ["8001"]))
+    wrong = with_ports(section, ["8100"])
+    for _ in range(3):
+        assert pi.update(services=wrong, with_data=False).verdict is Verdict.UNDONE
+        pi.put(INVENTORY, HOME + wrong)
 
 
 @cases(

@@ -23,7 +23,7 @@ from picluster.core.model.containers import service_of_unit
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
-from picluster.inventory.stored import StoredInventory, load_installed
+from picluster.inventory.stored import StoredInventory, load_installed, read_installed
 from picluster.provision.remote.card.expected_files import forget_files
 from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.manifest import ensure_state_directory, sync_folder
@@ -278,6 +278,19 @@ class UpdateFiles:
             for outdated in self._folder.glob(RESTORED.format("*")):
                 outdated.unlink()
             put_file(file, update.inventory_before.encode(errors="surrogateescape"), 0o600)
+
+    def list_running_versions(self, update: UpdateRecord) -> list[Service]:
+        """Return the update's services with the ports of their installed version, as far as a record has those.
+
+        After an undo or a rollback, the node's inventory has the ports of the version that was taken back.
+        """
+        from picluster.services.rehearsals.system.installed_settings import find_installed_service  # noqa: PLC0415  each start loads this module
+
+        restored = self._folder / RESTORED.format(update.version_before.digest) if update.version_before else None
+        text = restored.read_text("utf-8", "surrogateescape") if restored and restored.exists() else update.inventory_before
+        inventory = read_installed(text)
+        services = (service for service in (inventory.services if inventory else ()) if service.unit in update.units)
+        return [found for service in services if (found := find_installed_service(service, self._node.state_path("")))]
 
     def put_containers(self, update: UpdateRecord, side: Side) -> None:
         """Give the node's inventory the containers of the old or the new version, if the update exchanges them."""

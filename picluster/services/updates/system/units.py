@@ -22,6 +22,7 @@ from picluster.services.logs.program_log import COPY_LOGS, LINES, SEARCHED_LINES
 from picluster.services.logs.remote.reader import read_program_lines
 from picluster.services.system.fresh_health import renew_health
 from picluster.services.system.health_checks import run_health_check
+from picluster.services.updates.port_choice import choose_port_check
 from picluster.services.updates.system.data import list_files_written_since
 from picluster.services.updates.trial import Trial, UnitState
 
@@ -121,18 +122,23 @@ def create_trials(
     restarts: bool = True,
     ask: Callable[[Service, Check], str] = lambda _service, check: run_health_check(check),
     has_port: Callable[[Service], bool] | None = None,
+    running: Sequence[Service] | None = None,
 ) -> dict[str, Trial]:
     """Return a new `Trial` for each service, by unit. `max_watch_s` shortens the time for which each is watched.
 
-    With `restarts`, only a unit's next run counts. A service without a check is judged by its port, if the version that runs
-    now answers there: on this node, or as `has_port` says. The trials call `ask` to run a check of a service. It returns the
-    problem, or an empty string if the check passes.
+    With `restarts`, only a unit's next run counts. A service without a check is judged by its port, unless that is silent
+    already: on this node, or as `has_port` says. `running` has the versions that run now, if they are not `services`. The
+    trials call `ask` to run a check of a service. It returns the problem, or an empty string if the check passes.
     """
+    running_by_name = {service.name: service for service in (services if running is None else running)}
     trials: dict[str, Trial] = {}
     for service in map(apply_known_times, services):
         port = find_port_check(service)
         page = find_starting_page(service)
-        check = service.check or (port if port and (has_port(service) if has_port else not run_health_check(port)) else None)
+        if has_port:
+            check = service.check or (port if has_port(service) else None)
+        else:
+            check = service.check or choose_port_check(service, running_by_name.get(service.name), run_health_check)
 
         def find_problem(check: Check, service: Service = service, page: Check | None = page) -> str:
             return ask(service, check) or (ask(service, page) if page else "")

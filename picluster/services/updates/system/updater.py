@@ -12,7 +12,7 @@ from __future__ import annotations
 import fcntl
 import shutil
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -282,8 +282,9 @@ class Updater:
         progress = StartProgress(self._report_progress, [volume.path for volume in update.volumes], is_saved=is_saved)
         judged = _exclude_services(services, update.excused)
         earlier_services = _exclude_services(_list_earlier_services(update, services), update.excused)
-        trials = create_trials(judged, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads)
-        undo_trials = create_trials(earlier_services, StartProgress(self._report_progress, ()), 0)
+        running = self._files.list_running_versions(update)
+        trials = create_trials(judged, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads, running=running)
+        undo_trials = create_trials(_take_ports(earlier_services, running), StartProgress(self._report_progress, ()), 0)
         for service in services:
             Path(note_path(seed_note_name(service.name))).unlink(missing_ok=True)
         self._report_progress(f"trying the new version of {_describe_subject(update)}")
@@ -310,7 +311,9 @@ class Updater:
             release_hold(services, answer=True)
             self._announce_outcome(update, "succeeded")
             seed_notes = (line for service in services for line in read_note(seed_note_name(service.name)).splitlines())
-            return TrialResult(Verdict.PROVEN, notes=tuple(dict.fromkeys(seed_notes)))
+            return TrialResult(
+                Verdict.PROVEN, notes=(*_describe_unchecked_ports(trials.values()), *dict.fromkeys(seed_notes))
+            )
         lines = read_last_log_lines(unit or services[0].unit, update.proven_s)
         notes, problem = self._undo(
             _list_earlier_services(update, services) if update.app else services, bystanders, undo_trials, reason
@@ -460,6 +463,16 @@ def _list_earlier_services(update: UpdateRecord, services: Sequence[Service]) ->
     with suppress(PiclusterError):
         earlier_by_name = {service.name: service for service in list_update_services(update, update.inventory_before)}
     return [earlier_by_name.get(service.name, service) for service in services]
+
+
+def _take_ports(services: Sequence[Service], running: Sequence[Service]) -> list[Service]:
+    ports = {service.name: service.ports for service in running}
+    return [replace(service, ports=ports.get(service.name, service.ports)) for service in services]
+
+
+def _describe_unchecked_ports(trials: Iterable[Trial]) -> Iterator[str]:
+    for service in (trial.service for trial in trials if not trial.ask and trial.service.tcp_port):
+        yield f"the port {service.tcp_port} of {service.name} did not respond before either, so it was not checked"
 
 
 def _exclude_services(services: Sequence[Service], names: Collection[str]) -> list[Service]:
