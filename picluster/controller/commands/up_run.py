@@ -27,6 +27,7 @@ from picluster.controller.commands.generated_secrets import (
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.backup_offer import offer_backup
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
 from picluster.controller.plan.commands.local_copy import LocalFolder
 from picluster.controller.plan.commands.node_material import prepare_material
@@ -224,7 +225,7 @@ class UpRun:
             survey = planned.survey
             self._session.watcher.clear_display()
             self.architectures = {name: facts.architecture for name, facts in survey.facts.items()}
-            if self._offer_passwordless_sudo(planned.inventory):
+            if self._offer_passwordless_sudo(planned.inventory) or self._offer_backup(planned):
                 continue
             if not (self._settings.only or survey.plan.refusals):
                 self._firewalls.check(planned.inventory, survey.facts, [plan.node for plan in survey.plan.nodes])
@@ -261,6 +262,14 @@ class UpRun:
     def _offer_passwordless_sudo(self, inventory: Inventory) -> bool:
         session = self._session
         return self._offers and offer_passwordless_sudo(session.path, inventory, session.sudo_asked, self._settings)
+
+    def _offer_backup(self, planned: _PlannedRound) -> bool:
+        """Only a run that brings the answer to all nodes asks. A refused one may come from an outdated inventory."""
+        settings = self._settings
+        is_partial = settings.limit or settings.only or settings.wait_s or settings.names
+        if not self._offers or is_partial or settings.json or planned.survey.plan.refusals or not planned.survey.facts:
+            return False
+        return offer_backup(self._session.path, planned.inventory, may_ask=not (settings.yes or settings.dry_run))
 
     def _fetch_images_and_apply(self, planned: _PlannedRound, limit: Sequence[str]) -> UpRound:
         if not self._images.fetch(planned.survey.plan):
