@@ -39,15 +39,16 @@ DEFAULTS = Backup("")
 
 
 def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[Service]) -> Backup | None:
-    """Read the section `[backup]`, and report its mistakes to the table. Return None if nothing is backed up."""
+    """Read the section `[backup]`, and report its mistakes to the table. Return None if nothing is backed up: without the
+    section, or if the owner has declined with `to = ""`."""
     if section is None:
         return None
     to = section.read_string("to", quote_value(nodes[-1] if nodes else "pi3"), required=True)
-    if to == "":
-        section.warn("to", "it is empty, so nothing is backed up", "Use a node, a directory or a restic repository")
-    elif to:
+    if to:
         _check_target(section, "to", to, nodes)
     also = section.read_string("also", '"rest:https://nas.lan/home"') or ""
+    if also and to == "":
+        section.warn("also", "nothing is backed up, because `to` is empty", "Put this destination in `to`")
     if also and (also == to or Backup(also).node):
         fix = 'Use a disk such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
         section.add(

@@ -87,9 +87,6 @@ address = "web"
 [sites."{SITE}"]
 service = "folder"
 port = {clients.Folder.PORT}
-
-[backup]
-to = "pi1"
 """
 
 
@@ -169,6 +166,7 @@ class Home:
         shutil.copy(Path(__file__).with_name("folder_server.py"), desk / "folder-server")
         (desk / "folder-server").chmod(0o755)
         self.inventory.write_text(self.inventory.read_text() + FOLDER)
+        self.edit("backup", to="pi1")
         self._place("folder", keep_s)
         self.folder = clients.Folder(SERVICES["folder"].address)
 

@@ -19,7 +19,7 @@ SITE = '[sites."app.home"]\nservice = "app"\nport = 8000\n'
     [
         ('[volumes.data]\nnodes = ["pi1"]\nsize_mb = "2G"', "volumes.data.size_mb", "ignored"),
         ('[volumes.data]\nnodes = ["pi1"]\nsize = "2 GB"', "volumes.data.size", "ignored"),
-        ('[backup]\nto = ""', "backup.to", "nothing is backed up"),
+        ('[backup]\nto = ""\nalso = "/mnt/usb"', "backup.also", "nothing is backed up"),
         ('options = ["--memory=much"]', "services.app.options", '"--memory" has no effect'),
         ('options = ["--blkio-weight", "10"]', "services.app.options", '"--blkio-weight" has no effect'),
         ('options = ["--pid=host"]', "services.app.options", "refuses"),
@@ -52,6 +52,6 @@ def test_a_backup_to_nothing_is_no_backup():
 
 
 def test_check_prints_warnings_and_succeeds(tmp_path, capsys):
-    (tmp_path / "home.toml").write_text(f'{APP}[backup]\nto = ""\n')
+    (tmp_path / "home.toml").write_text(f'{APP}[backup]\nto = ""\nalso = "/mnt/usb"\n')
     assert main(["check", str(tmp_path / "home.toml")]) == 0
-    assert re.match(r"warning: .*home.toml:\d+: backup.to: ", capsys.readouterr().err)
+    assert re.match(r"warning: .*home.toml:\d+: backup.also: ", capsys.readouterr().err)

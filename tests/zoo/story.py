@@ -65,7 +65,6 @@ class Story:
         self.owner.asks("run -- true", 0)  # `add` asks only Pis that were logged in to, and takes others for arm64
         said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
         assert f"✓ {self.name} " in said
-        self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
         assert f"✓ {self.name} " in self.owner.asks("up --yes", 0)
         [service, *_] = (service for service in fetch_json(self.stage, "ps", self.name) if service["runs_on"])
         assert service["takeover"]["proof"] == "tried", service

@@ -10,6 +10,7 @@ from pathlib import Path
 from picluster.apps.commands.app_notes import find_new_warnings
 from picluster.apps.commands.app_plan import check_answers, plan_app
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
+from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.commands.image_check import ImageCheck
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
@@ -64,22 +65,24 @@ def add_app(
     after = planned.after
     services = services_named(after, name)
     images = image_check.judge_apps([planned], {})
+    text, backup_lines = add_first_backup(path, document.text, planned.text)
     if not dry_run:
         planned.sites.write_secrets()
-    backup_file = None if dry_run else replace_file(path, document.encode(planned.text))
+    backup_file = None if dry_run else replace_file(path, document.encode(text))
     if as_json:
         print(json.dumps(_build_json_report(path, planned, has_images=images.are_usable(name)), indent=2))
         return 0
     verdict = describe_survival(
         after, name, services, obstacle=images.obstacles.get(name, ""), doubt=images.doubts.get(name, "")
     )
-    warnings = find_new_warnings(planned.text, document.text, str(path))
+    warnings = find_new_warnings(text, document.text, str(path))
     show_lines(
         f"{path}  now has the app {name} (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
         *(f"    {line}" for line in planned.sections.splitlines() if verbose),
         *describe_app(after, name),
         *describe_conversion_notes(replace(planned.imported, left=warnings, own=planned.imported.own if verbose else ())),
         *describe_keep(services if planned.is_keep_chosen else ())[: None if verbose else 1],
+        *backup_lines,
         *describe_mounts(decision for decision in planned.folders.decisions if decision.needs_attention),
         *describe_route_decisions(planned.sites.decisions),
         *describe_notes_of_one_app(planned),

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from picluster.apps.commands.app_sizes import compute_reserved_bytes
+from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers
 from picluster.apps.recipes.commands.catalogue import (
     find_service_recipe,
@@ -119,13 +120,13 @@ def add_recipe(
         {**collect_recipe_facts(inventory), USUAL_KEEP: usual_keep, **answers}, os.urandom(SALT_BYTES)
     )
     filled = settle_sites_address(document.text, str(path), filled)
-    text = append_recipe_sections(document.text, str(path), filled)
+    text, backup_lines = add_first_backup(path, document.text, append_recipe_sections(document.text, str(path), filled))
     new_inventory = load(text, str(path))
     new_services = [service for service in new_inventory.services if service.name in (recipe.key, *recipe.companions)]
     keep_lines = describe_keep(new_services if usual_keep else ())
     if dry_run and not as_json:
         print(filled.inventory, *(f"── {name}\n{content}" for name, content in filled.files.items()), sep="\n", end="")
-        for line in keep_lines:
+        for line in (*keep_lines, *backup_lines):
             show_message(line)
         return 0
     secret_files = plan_recipe_secrets(recipe, filled, answers, secrets)
@@ -153,7 +154,7 @@ def add_recipe(
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
     if services := services_named(new_inventory, recipe.key):
-        show_lines(*keep_lines, describe_survival(new_inventory, recipe.key, services))
+        show_lines(*keep_lines, *backup_lines, describe_survival(new_inventory, recipe.key, services))
     urls = (f"Then open {url}" for service in new_services for url in service.sites)
     show_next_steps(f"To deploy it: {format_up_command(path)}", *urls, filled.then)
     return 0

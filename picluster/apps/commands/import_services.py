@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.compose.conversion import ConvertedProject, propose_stack_name
 from picluster.apps.compose.draft import ConversionTarget, Volume, choose_first_address
 from picluster.apps.compose.inventory_text import format_imported_sections
@@ -70,7 +71,7 @@ def run(options: ImportOptions) -> int:
     imported = project.convert_to_services(target, path)
     existing_volumes = parse_toml(normalize_toml_text(document.text), str(path)).get("volumes", {})
     text = format_imported_sections(imported, address, node, answers["address"] if is_new else "", existing_volumes)
-    new_text = append_checked_sections(editor.text, str(path), text)
+    new_text, backup_lines = add_first_backup(path, document.text, append_checked_sections(editor.text, str(path), text))
     new_inventory = load(new_text, str(path))
     names = [draft.name for draft in imported.services]
     survival = describe_survival(
@@ -80,7 +81,7 @@ def run(options: ImportOptions) -> int:
     imported = replace(imported, changed=(*imported.changed, *_list_volume_notes(project, imported, existing_volumes, node)))
     if options.dry_run and not options.json:
         print(text)
-        show_lines(*describe_conversion_notes(imported), survival)
+        show_lines(*describe_conversion_notes(imported), *backup_lines, survival)
         return 0
     replaceable_names = {name for service in replaced for _, name in (*service.files, *service.secrets)}
     secret_files = select_files_to_write(locate_secrets(path), imported.secrets, replaceable_names)
@@ -98,6 +99,7 @@ def run(options: ImportOptions) -> int:
         *(f"{file}  a file that the Compose file mounts" for file in files),
         *(f"{file}  {describe_secret_file(text)}" for file, text in secret_files.items()),
         *describe_conversion_notes(imported),
+        *backup_lines,
         survival,
     )
     show_message("\n".join(describe_next_steps(new_volumes, inventory, node, path)))

@@ -44,7 +44,7 @@ def test_an_app_is_added_and_removed(desk, capsys):
     assert main(["services", "remove", "news/db", "--yes"]) == 2
     assert main(["services", "remove", "news", "--yes"]) == 0
     assert "The data of news stays on pi1 and pi2" in capsys.readouterr().out
-    assert desk.path.read_text() == HOME + WEB
+    assert desk.path.read_text() == f'{HOME}\n[backup]\nto = "pi3"\n{WEB}', "its backups can still be listed"
 
 
 @pytest.mark.parametrize(

@@ -130,4 +130,4 @@ def test_a_recipe_is_removed_with_its_companions(tmp_path):
     home_in(tmp_path, "pihole", *PIHOLE)
     home = home_in(tmp_path, "dhcp", "address=192.0.2.7")
     assert [services(home, "remove", name) for name in ("pihole", "dhcp", "pihole")] == [2, 0, 0]
-    assert tomllib.loads(home.read_text()) == tomllib.loads(HOME)
+    assert tomllib.loads(home.read_text()) == tomllib.loads(HOME) | {"backup": {"to": "pi3"}}

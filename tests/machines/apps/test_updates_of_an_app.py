@@ -38,7 +38,7 @@ def add_app(home):
     (home.stage.desk / "news/compose.yml").write_text(news.COMPOSE)
     answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", f"keep={KEEP_S} s")
     home.must("services", "add", "./news", *(f"--set={answer}" for answer in answers))
-    home.inventory.write_text(f'{home.inventory.read_text()}{news.SETTINGS}[backup]\nto = "pi3"\n')
+    home.inventory.write_text(home.inventory.read_text() + news.SETTINGS)
     home.must("up", "--yes")
 
 

@@ -169,7 +169,6 @@ class History:
             self.owner.asks(f"services add --from me@oldpi:{app} --yes --set 'keep={KEEP_S} s' --set 'nodes=pi1 pi2'", 0)
         with self.inventory.open("a") as file:
             file.write("[apps.diary.services.web]\nwatch_s = 2\nstart_s = 15\n[apps.diary.services.cache]\nwatch_s = 2\n")
-            file.write('[backup]\nto = "pi3"\n')
         assert sorted(read_json(self.stage, "up", "--yes", code=0)["report"]["moved"]) == ["diary", "solo"]
         self.is_on_pis = True
 

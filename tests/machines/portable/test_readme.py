@@ -114,6 +114,7 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         stage.until(lambda: ask_names(stage, web) == set(stage.names), "hello answers from all Pis")
 
         type_line(stage, *lines["services"], answers=[ENTER] * 2)
+        assert read_inventory(stage)["backup"]["to"] not in read_inventory(stage)["apps"][folder.name]["nodes"]
         apply_plan(stage, lines["up"])
         assert read_starts(stage, folder.name)
 
@@ -134,7 +135,7 @@ def check_looking(stage, app, inbox):
     """The owner wants the password back, and later makes a mistake. Neither keeps them from looking."""
     inventory = stage.desk / "home.toml"
     text = inventory.read_text()
-    inventory.write_text(text.replace("sudo_password = false", "sudo_password = true") + '[backup]\nto = "pi3"\n')
+    inventory.write_text(text.replace("sudo_password = false", "sudo_password = true"))
     # A second request for the password would get no answer, and fail the test.
     password = [(PROMPT, PASSWORD)]
     type_line(stage, "up", "--yes", answers=password)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.moves.commands.docker_survey import DockerSurvey
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
@@ -60,12 +61,14 @@ def add_apps(
         text = survey.settle_old_address(final_proposal, asks=asks and not dry_run) if final_proposal.apps else ""
         if text and not dry_run:
             survey.write_files(final_proposal)
+        text, backup_lines = add_first_backup(path, document.text, text) if text else ("", [])
+        if text and not dry_run:
             replace_file(path, document.encode(text))
         # The report reads the fetched files, which a dry run deletes at the end.
         if as_json:
             _print_json(offer, final_proposal)
         elif lines := list(_describe_choice(offer, final_proposal, dry_run=dry_run, verbose=verbose)):
-            show_lines(*lines)
+            show_lines(*backup_lines, *lines)
     if final_proposal.apps and not (dry_run or as_json):
         purpose = "To migrate them, with their data" if docker_host else "To deploy them"
         show_next_steps(f"{purpose}: {format_up_command(path)}")
