@@ -208,6 +208,23 @@ class DataReport:
     """How much is written to the service's volumes on the sender's card."""
 
 
+class OnlyCopyKind(enum.Enum):
+    """Why data that was set aside exists nowhere else. The values are the kinds of `picluster services kept --json`."""
+
+    NOT_COPIED = "not-copied"
+    FAILED_UPDATE = "failed-update"
+    ROLLED_BACK = "rolled-back"
+
+
+@frozen_dataclass
+class OnlyCopy:
+    """Data of an app that a node has set aside, and keeps until the owner deletes it."""
+
+    app: str
+    kind: str
+    """The value of an `OnlyCopyKind`, or one of a later release."""
+
+
 @frozen_dataclass
 class DataReports:
     """The sender's reports on data, memory and rehearsals. No lease depends on them."""
@@ -228,6 +245,7 @@ class DataReports:
     """The ways of which the sender cannot tell, in the same form. Agents before 0.8.0 take them for open."""
     failed_parts: tuple[PartFailure, ...] = ()
     """The parts of the sender's companion that do not work."""
+    only_copies: tuple[OnlyCopy, ...] = ()
 
 
 @frozen_dataclass

@@ -43,6 +43,7 @@ from picluster.volumes.kept_requests import (
     map_layer_destinations,
 )
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
+from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
 
 ANSWER_S = 600.0
 KIND_DESCRIPTIONS = {
@@ -57,6 +58,11 @@ KIND_DESCRIPTIONS = {
     "outside-volumes": "from outside a container's mounts",
     "before-restore": "from before a restore",
 }
+NAME_DESCRIPTIONS = {
+    WITHIN_KEEP: "the last seconds before a failover (kept for a week)",
+    DAMAGED: "a damaged replica",
+}
+"""The data of the kind `not-copied` that `ps` does not show."""
 OWN_KEYS = ("writer", "is_whole")
 LATER_VERSION_KINDS = ("failed-update", "rolled-back")
 """The kinds of kept data that were written by a version which has been taken back."""
@@ -148,7 +154,11 @@ def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now
 def _describe_piece(piece: KeptPiece, now_s: float) -> str:
     """Return a phrase that says why this data was set aside, how long ago, and how large it is."""
     amount = "of unknown size" if piece.bytes is None else format_size(piece.bytes)
-    return f"{KIND_DESCRIPTIONS[piece.kind]}, {format_duration(max(0.0, now_s - piece.time_s))} ago, {amount}"
+    name = posixpath.basename(piece.place)
+    descriptions = (text for prefix, text in NAME_DESCRIPTIONS.items() if name.startswith(prefix))
+    description = next(descriptions, "") if piece.kind == "not-copied" else ""
+    age = format_duration(max(0.0, now_s - piece.time_s))
+    return f"{description or KIND_DESCRIPTIONS[piece.kind]}, {age} ago, {amount}"
 
 
 def _fetch_kept_data(session: Session) -> tuple[list[KeptPiece], list[str]]:

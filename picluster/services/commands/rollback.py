@@ -261,7 +261,7 @@ def _describe_rollback(previous: LastUpdate, group: ServiceGroup, *, keeps_data:
         count = previous.written
         others = [other.name for other in group.services if other.name not in previous.changed]
         amount = "1 file" if count == 1 else f"{count} files"
-        yield f"its data is rolled back too. All changes since then are set aside for a week ({amount})"
+        yield f"its data is rolled back too. All changes since then are set aside ({amount})"
         yield from (f"    {name}" for name in previous.newest)
         if unlisted_count := count - len(previous.newest):
             yield f"    and {unlisted_count} more"

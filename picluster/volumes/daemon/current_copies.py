@@ -9,6 +9,9 @@ So a power cut loses at most `keep`, and an orderly stop nothing.
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError
@@ -34,6 +37,8 @@ class CurrentCopies:
         self._writer = writer
         self._turn = turn
         self._recorded_ns = NEVER_NS
+        self._within_keep_from: int | None = None
+        """The lineage's value of that name, while `_note_unrecorded_lag` has replaced it."""
 
     def judge_copies(self) -> tuple[tuple[str, ...], bool]:
         """Return the nodes whose copy is current now, and whether more is to be sent: the volume is open, or its last
@@ -93,8 +98,24 @@ class CurrentCopies:
                 self._node.log(f"{self._volume.name}: current on {', '.join(current)}")
         except VolumeError as error:
             self._node.log(f"{self._volume.name}: {error}")
+            is_writing = self._turn.closed_ns is None and now_ns < self._node.lease_ns(self._volume.name)
+            if is_writing and not set(writer.current) <= set(current):
+                self._note_unrecorded_lag(is_lagging=True)
             return False
+        self._note_unrecorded_lag(is_lagging=False)
         return True
+
+    def _note_unrecorded_lag(self, *, is_lagging: bool) -> None:
+        """Note with the data whether the voters still call a copy current that is not. If that copy takes over, it leaves
+        more than `keep` behind here, which must not expire."""
+        if is_lagging == (self._within_keep_from is not None):
+            return
+        files = self._node.files
+        with suppress(VolumeError, OSError):  # the next record tries again
+            lineage = files.lineage(self._volume)
+            first_turn = self._writer.turn + 1 if self._within_keep_from is None else self._within_keep_from
+            files.note_lineage(self._volume, replace(lineage, within_keep_from=first_turn))
+            self._within_keep_from = lineage.within_keep_from if is_lagging else None
 
     def _compute_floor(self, current: tuple[str, ...]) -> str:
         """Return the newest snapshot that all the `current` nodes are known to have reached."""

@@ -16,7 +16,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.record import Record, epoch_of
 from picluster.volumes.rules.snapshots import is_before, sort_snapshot_names, turn_of
 
 MOST_ANCESTORS = 32
@@ -32,14 +32,21 @@ class Lineage:
     """The positions from which the last turns continued, the oldest first."""
     replaces_turn: int = 0
     """A user has started the volume empty, since the data of this turn was lost; 0 once the record tells that."""
+    within_keep_from: int = 0
+    """Each takeover from this turn on began with a current copy, and so left at most `keep` behind. It is 0 after a user has
+    accepted an older copy, and on nodes with 0.9.0 or earlier."""
 
-    def continue_from(self, position: str, identity: str) -> Lineage:
+    def continue_from(self, position: str, identity: str, recorded_turn: int | None = None) -> Lineage:
         """Return the lineage of a new turn that begins with the data at `position`.
 
         `identity` is the ID of the data, and replaces this lineage's. Only the last `MOST_ANCESTORS` positions are kept.
+        `recorded_turn` is that of the record which calls this copy current, if a service is about to use it.
         """
         ancestors = dict.fromkeys(filter(None, (*self.ancestors, position)))
-        return Lineage(identity, tuple(ancestors)[-MOST_ANCESTORS:])
+        within_keep_from = self.within_keep_from
+        if not within_keep_from and recorded_turn is not None:
+            within_keep_from = max(recorded_turn, self.replaces_turn + 1)
+        return Lineage(identity, tuple(ancestors)[-MOST_ANCESTORS:], within_keep_from=within_keep_from)
 
     def includes(self, name: str, newest: str) -> bool:
         """Return whether the snapshot `newest`, which has this lineage, is known to descend from the snapshot `name`."""
@@ -110,6 +117,16 @@ class Refusal:
 def is_same_identity(identity: str, other: str) -> bool:
     """Return whether two data identities match. An empty one matches any other."""
     return identity == other or not identity or not other
+
+
+def is_loss_within_keep(own: Lineage, own_turn: int, successor: Lineage, successor_turn: int) -> bool:
+    """Return whether a node's data of `own_turn` is known to have no more than `keep` of changes that the successor lacks.
+
+    Snapshots cannot tell, since none are taken while the other nodes are away. After a recovery, both sides may have written
+    for any time.
+    """
+    is_covered = 0 < successor.within_keep_from <= own_turn and own.within_keep_from <= own_turn
+    return is_covered and epoch_of(own_turn) == epoch_of(successor_turn)
 
 
 def apply_empty_start(record: Record, holdings: Mapping[str, Holding | None]) -> Record:

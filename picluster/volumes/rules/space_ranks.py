@@ -49,6 +49,6 @@ def rank_copy(node: str, current_nodes: Collection[str], *, has_own_writes: bool
 
 
 def rank_set_aside(*, has_other_data: bool) -> Rank:
-    """Return the rank of data from before an update, and of other data that was set aside over a week ago.
+    """Return the rank of data from before an update, and of other set-aside data that has expired.
     `has_other_data` means that the node also has a usable copy."""
     return Rank.HISTORY if has_other_data else Rank.ONLY_COPY

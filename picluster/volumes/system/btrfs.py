@@ -9,8 +9,8 @@
         turn         the turn in which `live` was used last
         spare*       space that the service cannot take, so that snapshots and starts of a full volume succeed
         anchor       keeps the first chunks of a growing volume (`picluster.volumes.space`)
-        kept/        data that this node had beyond the others, or that an update set aside, for a week
-        kept.held    this node has had no other data, so that week has not begun
+        kept/        data that this node had beyond the others, or that an update set aside
+        kept.held    this node has had no other data, so nothing in `kept` has begun to expire
     /var/lib/picluster-volumes/home.spool    the newest snapshot of a waiting copy, until that is applied
 
 A power cut leaves the last state that was synced. So whatever a service or another node relies on is synced before a method
@@ -28,18 +28,19 @@ from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.volume_space import Space
 from picluster.core.system.files import sync_directory_entries
 from picluster.core.system.programs import run, space_of, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
-from picluster.volumes.layers.places import LAYER_VOLUMES
-from picluster.volumes.layers.system.replicas import has_outdated_layer, is_dispensable, mark_outdated
-from picluster.volumes.rules.lineage import Lineage
+from picluster.volumes.layers.system.replicas import is_dispensable, mark_outdated
+from picluster.volumes.rules.kept_names import BEFORE_UPDATE, name_kept_snapshot, parse_kept_snapshot
+from picluster.volumes.rules.lineage import Lineage, is_same_identity
 from picluster.volumes.rules.send_streams import count_changed_bytes
 from picluster.volumes.rules.snapshots import next_snapshot_name, sort_snapshot_names, turn_of
 from picluster.volumes.rules.space_ranks import Concession, Rank, decide_concession, rank_set_aside
@@ -65,7 +66,7 @@ from picluster.volumes.system.file_systems.subvolumes import (
     write_turn_file,
     write_with_spare_space,
 )
-from picluster.volumes.system.kept_data import BEFORE_UPDATE, KeptData
+from picluster.volumes.system.kept_data import KeptData
 from picluster.volumes.system.mount_checks import is_mounted_from
 from picluster.volumes.system.reserved_files import measure_reserved_mb
 from picluster.volumes.system.transfers.card_share import CardShare
@@ -332,21 +333,21 @@ class VolumeFiles:
             self._get_mount_point(volume) / other
         )
 
-    def set_aside(self, volume: Volume) -> str:
-        """Keep the data that a service has used here for a week, since another node has written since. Return its new path,
-        or an empty string if there is no such data."""
+    def set_aside(self, volume: Volume, prefix: str = "") -> str:
+        """Keep the data that a service has used here, since another node has written since. Return its new path, or an empty
+        string if there is no such data. Only a `prefix` lets it expire (`picluster.volumes.rules.kept_names`)."""
         top = self._get_mount_point(volume)
         if not (top / "live").exists():
             return ""
         self.close(volume)
-        kept_path = self._kept.keep(top / "live", top / "kept")
+        kept_path = self._kept.keep(top / "live", top / "kept", prefix)
         (top / "turn").unlink(missing_ok=True)
         return str(kept_path)
 
-    def keep_snapshot(self, volume: Volume, name: str) -> str:
-        """Keep a copy of a snapshot for a week. Return its path, or an empty string if it is kept already."""
+    def keep_snapshot(self, volume: Volume, name: str, prefix: str = "") -> str:
+        """Keep a copy of a snapshot, like `set_aside`. Return its path, or an empty string if it is kept already."""
         top = self._get_mount_point(volume)
-        kept_path = top / "kept" / f"copy-{name}-{self.lineage(volume).identity}".rstrip("-")
+        kept_path = top / "kept" / name_kept_snapshot(prefix, name, self.lineage(volume).identity)
         if kept_path.exists():
             return ""
         if name == self.get_spooled_snapshot(volume):
@@ -374,14 +375,8 @@ class VolumeFiles:
         """Make the containers of an open volume start on fresh layers."""
         self._write_with_spare_space(volume, lambda: mark_outdated(self._get_mount_point(volume) / "live"))
 
-    def _has_passed_over_layers(self, volume: Volume) -> bool:
-        """Return whether what was set aside may be newer than the layers in use, without the owner's consent."""
-        top = self._get_mount_point(volume)
-        data = (top / "live", *(top / name for name in list_applied(top)[-1:]))
-        return is_within(volume.path, LAYER_VOLUMES) and any(map(has_outdated_layer, data))
-
     def tidy(self, volume: Volume) -> None:
-        """Delete incomplete snapshots, and what was set aside a week ago, unless that is all the data here. What cannot be
+        """Delete incomplete snapshots, and set-aside data that has expired, unless that is all the data here. What cannot be
         deleted stays until the next call, and harms no service."""
         top = self._get_mount_point(volume)
         with suppress(OSError, VolumeError), self._locks[volume.name]:
@@ -393,9 +388,17 @@ class VolumeFiles:
         with suppress(OSError, VolumeError):
             if list_names(top / "kept"):
                 is_superseded = self._is_history_dispensable(volume, Rank.CURRENT_COPY)
-                self._kept.delete_old(top / "kept", may_expire=is_superseded and not self._has_passed_over_layers(volume))
+                self._kept.delete_old(
+                    top / "kept", may_expire=is_superseded, is_continued=partial(self._is_continued, volume)
+                )
                 if not self.space(volume).is_ample:
                     self.delete_history(volume, Rank.RUNNING_APP)
+
+    def _is_continued(self, volume: Volume, kept_name: str) -> bool:
+        """Return whether the data here is known to descend from a snapshot that was set aside."""
+        snapshot, identity = parse_kept_snapshot(kept_name)
+        lineage = self.lineage(volume)
+        return is_same_identity(identity, lineage.identity) and lineage.includes(snapshot, self.position(volume))
 
     def delete_history(self, volume: Volume, wanted_for: Rank) -> None:
         """Delete the data from before an update, if it has to give way to data of this rank."""

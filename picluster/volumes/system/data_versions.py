@@ -18,7 +18,7 @@ from picluster.provision import versions
 from picluster.provision.remote.edits.copies import find_marked_folder
 from picluster.provision.versions import CONSENT, OFFERED_SUFFIX, Version, stamp_name
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
-from picluster.volumes.system.kept_data import BEFORE_UPDATE
+from picluster.volumes.rules.kept_names import BEFORE_UPDATE
 
 MARK = "trusted.picluster.update"
 """An extended attribute of the top folder, which only root can see (man 7 xattr). It is copied with the data."""

@@ -32,6 +32,7 @@ class Disk:
 
     def __init__(self):
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
+        self.kept_prefixes = []
         self.mounted, self.used_percent, self.noted = False, 0, Lineage()
         self.in_spool = ""
         """The one of `copies` that is not applied."""
@@ -134,14 +135,16 @@ class Disk:
     def has_changes_since(self, _volume, name):
         return self.live is not None and self.live != self.copies.get(name)
 
-    def set_aside(self, _volume):
+    def set_aside(self, _volume, prefix=""):
         if self.live is not None:
             self.kept.append(self.live)
+            self.kept_prefixes.append(prefix)
             self.live, self.live_turn = None, 0
             return "kept"
         return ""
 
-    def keep_snapshot(self, _volume, name):
+    def keep_snapshot(self, _volume, name, prefix=""):
+        self.kept_prefixes.append(prefix)
         self.kept.append(self.copies[name])
         return "kept"
 

@@ -4,6 +4,7 @@ The data is a list of writes, so the checks need to know nothing of records and 
 
     a service starts with less than was promised: every write that is older than `keep`, unless a user has given it up
     a node loses writes by a transfer that it has not set aside, and that no two running nodes have
+    data that is set aside to expire has a write that is older than `keep`, and that no lasting copy has
     a node without the lease sends a record
     when all nodes are on and a user has helped, no node can start the service
 """
@@ -82,6 +83,7 @@ class World:
         self.now_ns = self.writes = self.openings = 0
         self.loss, self.stalls = 0.0, False
         self.during_transfer = lambda: None
+        self.last_seconds = set()
         for name in self.voters:
             self.boot(name)
 
@@ -162,7 +164,7 @@ class World:
     def sent_without_lease(self, name):
         raise Breach(f"{name} sends a record without the lease")
 
-    def call(self, _sender, to, request, pieces=()):
+    def call(self, sender, to, request, pieces=()):
         if to not in self.up or to == self.stalled:
             raise VolumeError(f"{to} does not answer")
         if isinstance(request, AskBlank):
@@ -172,11 +174,22 @@ class World:
         if pieces:
             self.during_transfer()
         disk, before = self.disks[to], self.data_of(to)
+        kept_count = len(disk.kept)
         answer = self.copies[to].receive(self.volume, request, iter(pieces))
+        for data, prefix in list(zip(disk.kept, disk.kept_prefixes, strict=True))[kept_count:]:
+            if prefix and self.find_only_old_writes(data, sender):
+                raise Breach(f"{to} lets writes expire that are older than keep")
         others = [name for name in self.volume.nodes if name in self.up - {to} and _begins_with(self.data_of(name), before)]
         if len(others) < 2 and not any(_begins_with(data, before) for data in (self.data_of(to), *disk.kept)):
             raise Breach(f"{to} has lost writes by a transfer")
         return answer
+
+    def find_only_old_writes(self, data, holder):
+        """Another node's own writes will be judged when it returns."""
+        disks = self.disks.values()
+        kept = [data for disk in disks for data, prefix in zip(disk.kept, disk.kept_prefixes, strict=True) if not prefix]
+        lasting = (self.data_of(holder), *kept, *(disk.live or () for disk in disks))
+        return set(data).difference(self.last_seconds, *lasting)
 
     def data_of(self, name):
         disk = self.disks[name]
@@ -248,6 +261,17 @@ class World:
         name = self.chance.choice(self.voters)
         if name != self.stalled:
             (self.cut if name in self.up else self.boot)(name)
+
+    def pulled_plug(self):
+        """The holder dies just after a write, of which one copy may know."""
+        if self.sender and not self.stalled:
+            self.writes += 1
+            self.last_seconds.add(self.writes)
+            self.disks[self.holder].live.append(self.writes)
+            self.now_ns += 1
+            if (peer := self.chance.choice(self.volume.nodes)) != self.holder:
+                self.sender.send(peer)
+            self.cut(self.holder)
 
     def lost_votes(self):
         """For a while records get lost, or arrive much later."""

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from picluster.errors import VolumeError
+from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.btrfs_kernel import sync_file_system
@@ -117,10 +118,10 @@ class Clocks:
 
 
 @pytest.mark.parametrize("rebooted", [False, True])
-def test_what_was_set_aside_is_deleted_after_a_week(tmp_path, last, rebooted):
+def test_the_last_seconds_are_deleted_after_a_week(tmp_path, last, rebooted):
     clocks = Clocks()
     pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
-    kept = Path(pi.files.set_aside(pi.volume))
+    kept = Path(pi.files.set_aside(pi.volume, WITHIN_KEEP))
     pi.open(2)
     files = VolumeFiles(pi.place, "pi1", kept=clocks.kept()) if rebooted else pi.files
     for passed_s, is_there in ((KEPT_S - 60, True), (120, False)):
@@ -130,10 +131,29 @@ def test_what_was_set_aside_is_deleted_after_a_week(tmp_path, last, rebooted):
         assert kept.exists() is is_there
 
 
+def test_no_time_deletes_what_may_exist_nowhere_else(tmp_path, last):
+    clocks = Clocks()
+    pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
+    kept = pi.place / "diary/kept"
+    continued, abandoned = (pi.write(text) or pi.files.snapshot(pi.volume, 1) for text in (b"copied", b"not copied"))
+    for name in (continued, abandoned):
+        pi.files.keep_snapshot(pi.volume, name, DAMAGED)
+    lasting = {"2026-12-01-031500", "copy-7-12-3f9a", "update-20261201", "rolled-back-20261202", "of-a-later-release"}
+    for name in (*lasting, "before-20261201", "rehearsal"):
+        subprocess.run(["btrfs", "subvolume", "create", kept / name], check=True, capture_output=True)
+    lasting.add(Path(pi.files.set_aside(pi.volume)).name)
+    pi.open(2).files.note_lineage(pi.volume, Lineage(ancestors=(continued,)))
+    clocks.wall_s += 100 * KEPT_S
+    clocks.running_s += 100 * KEPT_S
+    for _ in range(2):
+        pi.files.tidy(pi.volume)
+        assert {path.name for path in kept.iterdir()} == {*lasting, f"copy-{abandoned}"}
+
+
 def test_the_only_data_of_a_node_expires_a_week_after_it_has_got_other_data(tmp_path, last):
     clocks = Clocks()
     pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
-    kept = Path(pi.files.set_aside(pi.volume))
+    kept = Path(pi.files.set_aside(pi.volume, WITHIN_KEEP))
     clocks.wall_s += 2 * KEPT_S
     clocks.running_s += 2 * KEPT_S
     pi.files.tidy(pi.volume)
@@ -149,7 +169,7 @@ def test_a_clock_that_is_set_after_the_boot_does_not_shorten_that_week(tmp_path,
     """A Pi that was off for a month begins with the time at which it went off."""
     clocks = Clocks()
     pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
-    kept = Path(pi.files.set_aside(pi.volume))
+    kept = Path(pi.files.set_aside(pi.volume, WITHIN_KEEP))
     pi.open(2)
     clocks.wall_s += 30 * 86_400
     pi.files.tidy(pi.volume)

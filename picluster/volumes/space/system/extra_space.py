@@ -12,11 +12,11 @@ from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import LEAST_GROWN_MB
 from picluster.provision.remote.edits.copies import list_applied
+from picluster.volumes.rules.kept_names import BEFORE_UPDATE
 from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing
 from picluster.volumes.space.system.file_sizes import measure_files
 from picluster.volumes.space.system.image import Image, open_image
-from picluster.volumes.system.kept_data import BEFORE_UPDATE
 from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
 
 FITTING_SHARE = 0.9
