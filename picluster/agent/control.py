@@ -13,7 +13,7 @@ from picluster.agent.reloads import Reloads
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.core.frozen import replace
 from picluster.core.interfaces import Callers
-from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
+from picluster.core.model.events import LAST_SECONDS, Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.requests import Answer, Request, answer_request_line, encode_answer_line
 
@@ -118,6 +118,8 @@ class ControlServer:
                 agent.data.receive_companion_status(now_ns, status)
             case requests.VolumeUse():
                 agent.data.receive_volume(now_ns, request)
+            case requests.OnlyCopiesKept(volume, folder, kinds):
+                agent.data.receive_only_copies(now_ns, volume, folder, kinds)
             case requests.MemoryUse(free_mb, used_mb):
                 agent.data.receive_memory(now_ns, free_mb, used_mb)
             case requests.BackupMade():
@@ -171,7 +173,7 @@ def _convert_to_event(request: Request) -> Event:
     """Return the event for another program's report. Raises ValueError for a request that is no such report."""
     match request:
         case requests.DataKept(volume, place, reason):
-            whereabouts = f"this node's data is kept in {place} for a week"
+            whereabouts = f"this node's data is kept in {place}{' for a week' * (reason == LAST_SECONDS)}"
             text = f"{volume} continued on another node without the latest changes from this one; {whereabouts}"
             return Event(EventKind.DATA_KEPT, Severity.WARNING, text, reason=reason)
         case requests.UpdateEnded(undone=True):

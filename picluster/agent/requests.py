@@ -176,6 +176,14 @@ class VolumeUse(Request, do="volume-use"):
     written_mb_a_day: int | None = None
 
 
+class OnlyCopiesKept(Request, do="only-copies-kept"):
+    """Report which data of a volume that exists nowhere else is set aside in a folder, as values of `OnlyCopyKind`."""
+
+    volume: str
+    folder: str
+    kinds: tuple[str, ...] = ()
+
+
 class MemoryUse(Request, do="memory-use"):
     """Report this node's free memory, and how much each service uses."""
 

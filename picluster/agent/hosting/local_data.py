@@ -3,12 +3,12 @@ and memory."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
-from picluster.core.model.messages import DataReport, DataReports
+from picluster.core.model.messages import DataReport, DataReports, OnlyCopy
 from picluster.core.model.services import Service
 from picluster.core.model.vitals import CompanionStatus
 
@@ -18,6 +18,7 @@ BACKUP_KEPT_NS = 120 * NS_PER_S
 MEMORY_KEPT_NS = 90 * NS_PER_S
 CARD_KEPT_NS = 180 * NS_PER_S
 COMPANION_KEPT_NS = 30 * NS_PER_S
+ONLY_COPIES_KEPT_NS = 45 * NS_PER_S
 LARGEST_NUMBER = 1 << 31
 
 
@@ -33,6 +34,8 @@ class LocalData:
         """The time of the report, and the ages of the last backup and of a failure since then, by service."""
         self._memory: tuple[int, int | None, dict[str, int]] = 0, None, {}
         """The time of the report, the free MB, and those that each service uses."""
+        self._only_copies: dict[str, tuple[int, str, tuple[str, ...]]] = {}
+        """The time of the report, the volume, and the kinds of data, by the folder in which it is set aside."""
         self._card_mb_a_day = 0
         self._card_until_ns = 0
         self._companion = CompanionStatus()
@@ -52,6 +55,9 @@ class LocalData:
         """
         self._card_mb_a_day = mb_a_day
         self._card_until_ns = now_ns + CARD_KEPT_NS
+
+    def receive_only_copies(self, now_ns: int, volume: str, folder: str, kinds: tuple[str, ...]) -> None:
+        self._only_copies[folder] = now_ns, volume, kinds
 
     def receive_memory(self, now_ns: int, free_mb: int, used_mb: Iterable[str]) -> None:
         """Store a report on memory. `used_mb` has entries such as `immich-db=120`; an invalid one raises ValueError.
@@ -84,7 +90,7 @@ class LocalData:
             _parse_number(request, "failure_age_s"),
         )
 
-    def build_reports(self, now_ns: int, services: Iterable[Service]) -> DataReports:
+    def build_reports(self, now_ns: int, services: Sequence[Service]) -> DataReports:
         """Drop what has expired, and return the reports for peers on these services' data, the free memory and the card.
 
         Expired reports on volumes and backups are deleted for good. Services with nothing to report are left out.
@@ -103,7 +109,22 @@ class LocalData:
         nonempty_reports = tuple(report for report in reports if report != DataReport(report.service))
         card_mb_a_day = self._card_mb_a_day if now_ns < self._card_until_ns else None
         failed_parts = companion.failures if (companion := self.get_companion_status(now_ns)) else ()
-        return DataReports(nonempty_reports, free_memory_mb=free_mb, card_mb_a_day=card_mb_a_day, failed_parts=failed_parts)
+        return DataReports(
+            nonempty_reports,
+            free_memory_mb=free_mb,
+            card_mb_a_day=card_mb_a_day,
+            failed_parts=failed_parts,
+            only_copies=self._list_only_copies(now_ns, services),
+        )
+
+    def _list_only_copies(self, now_ns: int, services: Sequence[Service]) -> tuple[OnlyCopy, ...]:
+        """A volume that several apps share is named once, under the first of them."""
+        only_copies = []
+        for reported_ns, name, kinds in self._only_copies.values():
+            apps = (service.app_name for service in services for volume in service.volumes if volume.name == name)
+            if kinds and now_ns - reported_ns < ONLY_COPIES_KEPT_NS and (app := next(apps, "")):
+                only_copies += [OnlyCopy(app, kind) for kind in kinds]
+        return tuple(dict.fromkeys(only_copies))
 
     def _sum_daily_writes_mb(self, service: Service) -> int:
         """Return how many megabytes a day are written to the service's volumes together."""

@@ -273,6 +273,7 @@ class _SnapshotBuilder:
             ),
             card_mb_a_day=peer_report.data.card_mb_a_day if is_live else None,
             failed_parts=peer_report.data.failed_parts if is_live and peer_report.data_age_ns < FAILURES_KEPT_NS else (),
+            only_copies=peer_report.data.only_copies if is_live else (),
             free_memory_mb=peer_report.data.free_memory_mb if is_live else None,
             order_storage=peer_report.services.order_storage if is_live else None,
         )

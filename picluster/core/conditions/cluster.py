@@ -9,6 +9,7 @@ from functools import lru_cache, partial
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.judgements import Effect, judge_condition, make_condition
 from picluster.core.conditions.link_faults import describe_link_faults
+from picluster.core.conditions.only_copies import list_only_copy_conditions
 from picluster.core.conditions.reasons import Code, describe_reasons, make_reason
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
 from picluster.core.frozen import replace
@@ -51,6 +52,7 @@ def _collect_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
         *_check_maintenance(snapshot),
         *_check_addresses(snapshot),
         *list_service_conditions(snapshot),
+        *list_only_copy_conditions(snapshot),
         *_check_links(snapshot),
     ]
     all_conditions += (

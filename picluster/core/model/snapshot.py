@@ -17,6 +17,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import GATEWAY, electorate_of, is_majority
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
+from picluster.core.model.messages import OnlyCopy
 from picluster.core.model.services import OrderStorage, Rehearsal, RunMode, ServiceState
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import PartFailure, Vitals
@@ -139,6 +140,8 @@ class NodeView:
     """All that is written to its card, by the last day at most. None: not measured yet, or it has no card."""
     failed_parts: tuple[PartFailure, ...] = ()
     """The parts of its companion that do not work."""
+    only_copies: tuple[OnlyCopy, ...] = ()
+    """The data that it has set aside, and that exists nowhere else."""
 
     @property
     def condition_kind(self) -> ConditionKind | None:

@@ -66,7 +66,12 @@ INCIDENTS = {
         Severity.WARNING,
         "The network or a daemon was down. For details: picluster events",
     ),
-    EventKind.DATA_KEPT: (Topic.DATA, "Data was set aside on {}", Severity.INFO, "See all: picluster events"),
+    EventKind.DATA_KEPT: (
+        Topic.DATA,
+        "Data was set aside on {}",
+        Severity.WARNING,
+        "It stays until you delete it. To restore or delete it: picluster services kept",
+    ),
     EventKind.DATA_DAMAGED: (Topic.DAMAGE, "Damaged data on {}", Severity.BAD, ""),
     EventKind.STORAGE_FAILED: (Topic.STORAGE, "Storage has failed on {}", Severity.BAD, ""),
 }

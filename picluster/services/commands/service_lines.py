@@ -139,8 +139,15 @@ def describe_service_states(
             names_by_failover.setdefault(failover, []).append(name)
     for failover, names in names_by_failover.items():
         yield from (f"! {join_with_and(names)}", *(f"    {line}" for line in failover))
+    yield from _describe_only_copies(snapshot, {view.app_name for view in _select_services(snapshot, only)})
     if not only and (hint := describe_balance_hint(snapshot)):
         yield hint
+
+
+def _describe_only_copies(snapshot: ClusterSnapshot, apps: Collection[str]) -> Iterator[str]:
+    for condition in list_conditions_of_kind(snapshot, ConditionKind.DATA_SET_ASIDE):
+        if condition.subject in apps:
+            yield from (f"! {condition.text}", f"    {condition.fix[0].lower()}{condition.fix[1:]}")
 
 
 def _describe_layer_steps(service: ServiceView) -> Iterator[str]:

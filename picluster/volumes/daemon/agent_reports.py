@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from picluster.agent.requests import DataKept, HolderPaused, VolumeUse
+from picluster.agent.requests import DataKept, HolderPaused, OnlyCopiesKept, VolumeUse
 from picluster.core.requests import Request
 from picluster.errors import ControlError
 
@@ -30,19 +30,23 @@ class AgentReports:
         self._pending_events: list[Request] = []
         self._pending_usage: dict[str, VolumeUse] = {}
         """The latest undelivered report of each volume."""
+        self._pending_only_copies: dict[str, OnlyCopiesKept] = {}
         self._last_usage: dict[str, tuple[VolumeUse, float]] = {}
 
     @property
     def has_pending(self) -> bool:
-        return bool(self._pending_events or self._pending_usage)
+        return bool(self._pending_events or self._pending_usage or self._pending_only_copies)
 
     def report_kept_data(self, volume: str, place: str, reason: str = "") -> None:
         """Log that data of a volume was set aside at `place`, and queue an event for the agent.
 
         `reason` is a code for the event, such as `LAST_SECONDS`.
         """
-        self._log(f"{volume}: the changes that only this node had are kept in {place} for a week")
+        self._log(f"{volume}: the changes that only this node had are kept in {place}")
         self._pending_events.append(DataKept(volume, place, reason))
+
+    def report_only_copies(self, volume: str, folder: str, kinds: tuple[str, ...]) -> None:
+        self._pending_only_copies[volume] = OnlyCopiesKept(volume, folder, kinds)
 
     def report_event(self, kind: Callable[[str], Request], text: str) -> None:
         """Log the text, and queue it for the agent as an event of this kind."""
@@ -82,3 +86,5 @@ class AgentReports:
                 del self._pending_events[0]
             while self._pending_usage:
                 self._ask_agent(self._pending_usage.popitem()[1])
+            while self._pending_only_copies:
+                self._ask_agent(self._pending_only_copies.popitem()[1])

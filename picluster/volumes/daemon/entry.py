@@ -50,6 +50,7 @@ from picluster.volumes.space.system.watch import SpaceWatch
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
 from picluster.volumes.system.damage_scan import CheckFile, MirrorFile, StoredFiles
 from picluster.volumes.system.drbd import DrbdDisks
+from picluster.volumes.system.kept_data import OnlyCopyWatch
 from picluster.volumes.system.mount_checks import check_place
 from picluster.volumes.system.owners import read_local_accounts, remap_owners
 from picluster.volumes.system.record_file import RecordFile
@@ -206,6 +207,9 @@ class ServedVolumes:
         scheduler.repeat(TICK_S, storage.stall.probe)
         scheduler.repeat(POLL_INTERVAL_S, partial(self._poll_unless_ended, volume, {volume.name}))
         scheduler.repeat(POLL_INTERVAL_S, partial(self._check_unless_ended, storage), POLL_INTERVAL_S)  # after `resume`
+        if not volume.mirrored:
+            report = partial(self._reports.report_only_copies, volume.name)
+            scheduler.repeat(POLL_INTERVAL_S, OnlyCopyWatch(PLACE / volume.name / "kept", report, time.monotonic).poll)
 
     def _poll_unless_ended(self, volume: Volume, unpolled_volumes: set[str]) -> None:
         with self._polling[volume.name]:

@@ -7,6 +7,7 @@ from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
+from picluster.services.commands.service_lines import describe_overview, describe_service_states
 from tests.agent.support.served import ServedAgent, read_line
 from tests.agent.test_service_data import BACKED_UP
 
@@ -44,6 +45,18 @@ def test_maintenance_begins_and_ends_for_the_named_nodes(hosting):
     for switch, expected in (("on", ["pi1"]), ("off", [])):
         nodes = after(hosting, do="maintenance", switch=switch, nodes="pi1").nodes
         assert [node.name for node in nodes if node.maintenance_s is not None] == expected
+
+
+def test_ps_shows_data_that_exists_nowhere_else_until_it_is_deleted(hosting):
+    report = {"do": "only-copies-kept", "volume": "home", "folder": "/kept"}
+    lines = [
+        "! home: pi1 has set aside changes that never reached the other Pis and the changes that a rollback undid",
+        "    to restore or delete that data: picluster services kept home",
+    ]
+    snapshot = after(hosting, **report, kinds="not-copied rolled-back")
+    assert set(lines) <= set(describe_overview(snapshot))
+    assert set(lines) <= set(describe_service_states(snapshot, "home"))
+    assert set(lines).isdisjoint(describe_overview(after(hosting, **report)))
 
 
 def test_volume_memory_and_backup_reach_the_status(hosting):

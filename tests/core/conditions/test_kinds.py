@@ -12,6 +12,7 @@ from picluster.core.conditions.cluster import (
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import Severity
+from picluster.core.model.messages import OnlyCopy
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.core.model.snapshot import BackupState, DataView, Health, NodeState
 from picluster.core.model.vitals import PartFailure, Vitals
@@ -159,6 +160,10 @@ KINDS = {
     ],
     ConditionKind.BACKUP_MISSING: [
         (backup(BackupState.NEVER), INFO, HEALTHY, "no backup yet. To make one: picluster backup wiki")
+    ],
+    ConditionKind.DATA_SET_ASIDE: [
+        (pi3(only_copies=(OnlyCopy("wiki", kind),)), severity, HEALTHY, "delete that data: picluster services kept wiki")
+        for kind, severity in (("not-copied", WARNING), ("rolled-back", INFO), ("of a later release", INFO))
     ],
     ConditionKind.VOLUME_SPACE: [
         (
