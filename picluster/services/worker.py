@@ -216,6 +216,10 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
         from picluster.services.system.card_writes import report_card_writes  # noqa: PLC0415  as above
 
         yield CompanionPart("card writes", partial(report_card_writes, watch))
+    if plain_volumes := {volume.name for one in place.inventory.services for volume in one.volumes if not volume.copy_s}:
+        from picluster.services.system.only_copies import report_only_copies  # noqa: PLC0415  as above
+
+        yield CompanionPart("set-aside data", partial(report_only_copies, plain_volumes, watch))
     if any(service.container and service.container.shares for service in place.inventory.services):
         from picluster.services.system.share_probes import watch_shares  # noqa: PLC0415  as above
 

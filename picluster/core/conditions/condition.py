@@ -52,6 +52,8 @@ class ConditionKind(enum.Enum):
     BACKUP_FAILED = "backup-failed"
     BACKUP_OLD = "backup-old"
     BACKUP_MISSING = "backup-missing"
+    DATA_SET_ASIDE = "data-set-aside"
+    """A node keeps data that exists nowhere else, until the owner deletes it."""
     # the subject is a volume
     VOLUME_SPACE = "volume-space"
 

@@ -163,11 +163,13 @@ KINDS = {
     ConditionKind.BACKUP_FAILED: Judgement(BAD, DEGRADED | AT_RISK),
     ConditionKind.BACKUP_OLD: _WARNING,
     ConditionKind.BACKUP_MISSING: _REMARK,
+    ConditionKind.DATA_SET_ASIDE: _REMARK,
 }
 """The other kinds list reasons of a running service, and are judged by those."""
 
 SEVERE_KINDS = {
     ConditionKind.MAINTENANCE: _WARNING,  # it seems forgotten
+    ConditionKind.DATA_SET_ASIDE: _WARNING,  # no command of the owner has named these changes
     ConditionKind.BOARD: Judgement(BAD),  # a bad reading. Readings change no exit code.
     ConditionKind.SERVICE_DEGRADED: Judgement(BAD, DEGRADED),  # on the node that clients reach
 }

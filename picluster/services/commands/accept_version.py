@@ -139,7 +139,7 @@ def _accept_older_copy(cluster: Cluster, services: Sequence[Service], name: str,
         )
     show_message(f"{name}: {copy}. It is missing all later changes.")
     if copy.newest_on:
-        show_message(f"When {copy.newest_on} returns, its data is set aside for a week: picluster services kept {name}")
+        show_message(f"When {copy.newest_on} returns, its data is set aside: picluster services kept {name}")
     if dry_run or not confirm(f"Start {name} with the copy on {copy.node}?", yes=yes):
         show_message("nothing was done")
         return 0

@@ -118,12 +118,12 @@ class SnapshotStorage(Protocol):
         """Return whether a service has written anything here that the snapshot `name` lacks. With an empty name, return
         whether a service has ever written here."""
 
-    def set_aside(self, volume: Volume) -> str:
-        """Keep the data that a service has used here for a week, since another node has written since. Return its new path,
-        or an empty string if there is no such data."""
+    def set_aside(self, volume: Volume, prefix: str = "") -> str:
+        """Keep the data that a service has used here, since another node has written since. Return its new path, or an empty
+        string if there is no such data. Only a `prefix` lets it expire (`picluster.volumes.rules.kept_names`)."""
 
-    def keep_snapshot(self, volume: Volume, name: str) -> str:
-        """Keep a copy of a snapshot for a week. Return its path, or an empty string if it is kept already."""
+    def keep_snapshot(self, volume: Volume, name: str, prefix: str = "") -> str:
+        """Keep a copy of a snapshot, like `set_aside`. Return its path, or an empty string if it is kept already."""
 
     def drop_live(self, volume: Volume) -> None:
         """Delete the data that a service has used here."""
@@ -135,7 +135,7 @@ class SnapshotStorage(Protocol):
         """Make the containers of an open volume start on fresh layers."""
 
     def tidy(self, volume: Volume) -> None:
-        """Delete incomplete snapshots, and what was set aside a week ago, unless that is all the data here."""
+        """Delete incomplete snapshots, and set-aside data that has expired, unless that is all the data here."""
 
     def delete_history(self, volume: Volume, wanted_for: Rank) -> None:
         """Delete the data from before an update, if it has to give way to data of this rank."""
@@ -292,7 +292,7 @@ class LocalNode:
     failed_since_ns: Callable[[str], int | None] = lambda _volume: None
     """When the storage of a volume last worked, if it has failed (`picluster.volumes.daemon.stalls`)."""
     report_last_seconds: Callable[[str, str], None] = lambda _volume, _place: None
-    """Works like `report_kept`, where only the changes since the last copy were set aside."""
+    """Works like `report_kept`, where no more was set aside than `keep` allows to lose."""
     kill: Callable[[str], None] = lambda _service: None
     """Kills all processes of a service."""
     may_pause: Callable[[str], bool] = lambda _volume: False

@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from picluster.core.conditions.reasons import Code, make_reason
@@ -29,7 +30,8 @@ from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender, read_confirmed_times
 from picluster.volumes.daemon.volume_lease import LeaseState
 from picluster.volumes.layers.older_copies import OlderLayerCopies
-from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_same_identity
+from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
+from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_loss_within_keep, is_same_identity
 from picluster.volumes.rules.messages import (
     ListSnapshots,
     Noted,
@@ -41,7 +43,7 @@ from picluster.volumes.rules.messages import (
 )
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.send_streams import unpack_pieces
-from picluster.volumes.rules.snapshots import is_at_most_one_behind, list_obsolete_snapshots, sort_snapshot_names, turn_of
+from picluster.volumes.rules.snapshots import list_obsolete_snapshots, sort_snapshot_names, turn_of
 from picluster.volumes.rules.space_failures import SpaceFailures
 from picluster.volumes.rules.space_ranks import LEAST_OTHER_HOLDERS, Concession, Rank, decide_concession, rank_copy
 
@@ -123,7 +125,8 @@ class SnapshotCopies:
                 record, identity=record.identity or local_holding.lineage.identity or self._checks.get_peer_identity(volume)
             )
             writer = self._record.begin(volume, record, node.files.turn(volume))
-            node.files.note_lineage(volume, local_holding.lineage.continue_from(local_holding.position, writer.identity))
+            lineage = local_holding.lineage.continue_from(local_holding.position, writer.identity, record.turn)
+            node.files.note_lineage(volume, lineage)
             sender = self.sender_kind(node, self._record, volume, writer)
             data_description = self._mount(volume, sender)
             self._checks.trust(volume)
@@ -288,7 +291,8 @@ class SnapshotCopies:
                 if not request.may_spool:
                     with suppress(DataElsewhereError):  # the answer lacks that snapshot, so it is sent again
                         self._apply_spool(volume)
-                own_turn = files.turn(volume)
+                # After a power cut, its own writes may be left beside a newer snapshot. Their turn is unknown then.
+                own_turn = 0 if files.position(volume) in files.snapshots(volume) else files.turn(volume)
                 if isinstance(request, TakeSnapshot):
                     self._keep_abandoned_snapshot(volume, request)
                     # The sender has deleted them, and may have used their space.
@@ -414,12 +418,23 @@ class SnapshotCopies:
         files.note_lineage(volume, Lineage(lineage.identity))
 
     def _keep_abandoned_snapshot(self, volume: Volume, request: TakeSnapshot) -> None:
-        """Keep this node's newest data for a week, if it is a received snapshot from which the sender has not continued."""
+        """Keep this node's newest data, if it is a received snapshot from which the sender has not continued."""
         files = self._node.files
         newest = files.position(volume)
         is_continued = request.lineage.continues(newest, request.name, request.parent)
         if newest in files.snapshots(volume) and not is_continued:
-            self._report_kept(volume, files.keep_snapshot(volume, newest))
+            self._keep_own_changes(volume, request, turn_of(newest), partial(files.keep_snapshot, volume, newest))
+
+    def _keep_own_changes(self, volume: Volume, request: TakeSnapshot, turn: int, set_aside: Callable[[str], str]) -> None:
+        """Set aside and report data of this turn that the sender lacks. It expires only if `keep` allows its loss.
+
+        `set_aside` gets the prefix for its name, and returns its path.
+        """
+        node = self._node
+        if not is_loss_within_keep(node.files.lineage(volume), turn, request.lineage, request.turn):
+            self._report_kept(volume, set_aside(""))
+        elif place := set_aside(WITHIN_KEEP):
+            node.report_last_seconds(volume.name, place)
 
     def _report_kept(self, volume: Volume, place: str) -> None:
         if place:
@@ -436,18 +451,14 @@ class SnapshotCopies:
     def _retire_live_data(self, volume: Volume, request: TakeSnapshot, turn: int) -> None:
         """Remove the data that a service has used here, since another node has continued.
 
-        If it has changes beyond that node's beginning, it is kept for a week. `turn` is the turn in which the service last
-        wrote here.
+        If it has changes beyond that node's beginning, it is set aside. `turn` is the turn in which the service last wrote
+        here.
         """
         files = self._node.files
         is_continued = request.lineage.continues(request.parent, request.name, request.parent)
         parent = request.parent if is_continued else ""
         if files.has_changes_since(volume, parent):
-            own_snapshots = files.snapshots(volume)[:-1]  # the newest has just arrived
-            continued_from = next((name for name in reversed(request.lineage.ancestors) if turn_of(name) == turn), parent)
-            is_usual = turn == turn_of(parent) and is_at_most_one_behind(continued_from, own_snapshots)
-            report = self._node.report_last_seconds if is_usual else self._node.report_kept
-            report(volume.name, files.set_aside(volume))
+            self._keep_own_changes(volume, request, turn, partial(files.set_aside, volume))
         else:
             files.drop_live(volume)
 
@@ -545,6 +556,7 @@ class SnapshotCopies:
             local_holding = self._checks.read_local_holding(volume)
             if record.had_data and not local_holding.position:
                 raise VolumeError("this node has no copy of it. See picluster services and picluster services kept")
+            self._node.files.note_lineage(volume, replace(local_holding.lineage, within_keep_from=0))
             identity = local_holding.lineage.identity or record.identity
             self._record.begin(
                 volume, replace(record, current=(self._node.name,), identity=identity, floor=local_holding.position)
@@ -585,7 +597,7 @@ class SnapshotCopies:
             with suppress(DataElsewhereError):  # then its base is kept
                 self._apply_spool(volume)
             if (names := files.snapshots(volume)) and (is_only_copy or files.space(volume).percent < ROOM_FOR_TWO_PERCENT):
-                files.keep_snapshot(volume, names[-1])
+                files.keep_snapshot(volume, names[-1], DAMAGED)
             files.delete(volume, names)
 
     def release(self, volume: Volume) -> None:

@@ -57,11 +57,11 @@ def test_a_version_that_works_stays_after_one_restart_and_its_watch(pi):
     assert pi.update("newer") == TrialResult(Verdict.PROVEN)
     assert (pi.kept_data, len(pi.progress)) == (["old new"], 2)
     private = (
-        pi.copies,
+        pi.copies / "wiki",  # others may list its names, but not enter it
         pi.node.locate(RUN),
         *map(pi.node.state_path, ("updates/wiki/previous.json", "stamps/version-wiki")),
     )
-    assert [path.stat().st_mode & 0o777 for path in private] == [0o700, 0o700, 0o600, 0o600]
+    assert [path.stat().st_mode & 0o777 for path in private] == [0o744, 0o700, 0o600, 0o600]
 
 
 @cases(
@@ -334,13 +334,14 @@ def test_a_copy_leaves_room_for_the_undo_and_a_reserve(pi, monkeypatch, free_byt
     assert volume.can_save() is fits
 
 
-@cases("days, kept", {"younger": (6, ["earlier", "needed"]), "older": (8, ["needed"])})
-def test_copies_make_room_after_a_week_unless_a_rollback_needs_them(pi, days, kept):
-    for name in ("earlier", "needed"):
+@cases("days, kept", {"younger": (6, ["before-earlier"]), "older": (8, [])})
+def test_copies_make_room_after_a_week_unless_a_rollback_needs_them_or_they_are_the_only_ones(pi, days, kept):
+    lasting = ["before-needed", "rolled-back-1", "update-2"]
+    for name in ("before-earlier", *lasting):
         pi.put(f"/copies/wiki/{name}/pages", name)
     pi.clock.passed_s += days * 86_400
-    data.list_volume_data(pi.make_offer(data_from="needed"))[0].can_save()
-    assert pi.kept_data == kept
+    data.list_volume_data(pi.make_offer(data_from="before-needed"))[0].can_save()
+    assert pi.kept_data == [*kept, *lasting]
 
 
 @pytest.mark.parametrize("with_data", [True, False])

@@ -21,11 +21,11 @@ from picluster.provision.remote.edits import places, swap
 from picluster.provision.remote.edits.copies import list_applied
 from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, UpdateRecord, UpdateVolume
+from picluster.volumes.rules.kept_names import BEFORE_UPDATE, expires
 from picluster.volumes.system.data_versions import MARK, read_version_mark
-from picluster.volumes.system.kept_data import BEFORE_UPDATE, KEPT_S
+from picluster.volumes.system.kept_data import KEPT_S, UPDATE_COPIES, create_copies_folder
 
 PLACE = Path(places.VOLUMES_ROOT)
-COPIES = Path("/var/lib/picluster-updates")
 LARGEST_COPY_BYTES = 1_000_000_000
 """The size above which a volume is not saved, since the service is stopped while its files are copied."""
 RESERVE_BYTES = 200_000_000
@@ -129,7 +129,7 @@ class CopiedFiles:
     """A plain directory, or a mirrored volume. The other node of a mirror gets every write of the trial, but not the copy:
     if it takes over, it goes on with the new version. Methods raise VolumeError or OSError."""
 
-    def __init__(self, volume: UpdateVolume, update: UpdateRecord, place: Path = COPIES) -> None:
+    def __init__(self, volume: UpdateVolume, update: UpdateRecord, place: Path = UPDATE_COPIES) -> None:
         self._volume = volume
         self._path = Path(volume.path)
         self._update = update
@@ -149,9 +149,10 @@ class CopiedFiles:
 
         Expired copies are deleted first.
         """
-        self.kept.parent.mkdir(mode=0o700, exist_ok=True)
+        create_copies_folder(self.kept)
         for saved_copy in self.kept.glob("*"):
-            if saved_copy.name != self._source and time.time() > saved_copy.stat().st_ctime + KEPT_S:
+            is_old = time.time() > saved_copy.stat().st_ctime + KEPT_S
+            if is_old and expires(saved_copy.name) and saved_copy.name != self._source:
                 shutil.rmtree(saved_copy)
         max_bytes = min(LARGEST_COPY_BYTES, (shutil.disk_usage(self.kept.parent).free - RESERVE_BYTES) // 2)
         size = 0
@@ -235,7 +236,8 @@ class CopiedFiles:
         """Copy the volume's files to the folder `target`, which appears only when the copy is complete."""
         temporary = self.kept / "part"
         shutil.rmtree(temporary, ignore_errors=True)
-        temporary.mkdir(parents=True)
+        create_copies_folder(self.kept)
+        temporary.mkdir()
         try:
             _copy_folder(self._path, temporary)
             temporary.rename(target)

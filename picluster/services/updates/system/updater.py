@@ -430,7 +430,7 @@ class Updater:
             )
         release_hold(services, answer=not problem)
         notes = [
-            f"the data in {volume.path} was rolled back; the new version's data is kept in {data.trial} for a week"
+            f"the data in {volume.path} was rolled back; the new version's data is kept in {data.trial}"
             for volume, data in zip(update.volumes if update else (), volumes, strict=True)
             if data.trial.exists()
         ]
