@@ -33,13 +33,6 @@ def next_snapshot_name(names: Iterable[str], turn: int) -> str:
     return f"{turn}-{max(numbers, default=0) + 1}"
 
 
-def is_at_most_one_behind(name: str, local_names: Iterable[str]) -> bool:
-    """Return whether a snapshot is at most one behind the newest of `local_names`, since one may have been under way."""
-    return bool(name) and not any(
-        is_before(next_snapshot_name([name], turn_of(name)), local_name) for local_name in local_names
-    )
-
-
 def find_common_parent(name: str, local_names: Collection[str], peer_names: Collection[str]) -> str | None:
     """Return the newest snapshot before `name` that both nodes have, or None. Only the difference to it has to be sent."""
     common = sort_snapshot_names(

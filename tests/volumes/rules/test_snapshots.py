@@ -2,7 +2,6 @@
 
 from picluster.volumes.rules.snapshots import (
     find_common_parent,
-    is_at_most_one_behind,
     list_obsolete_snapshots,
     next_snapshot_name,
     sort_snapshot_names,
@@ -26,11 +25,3 @@ def test_the_difference_is_sent_to_the_newest_that_both_have():
 
 def test_those_that_others_have_last_and_the_newest_stay():
     assert list_obsolete_snapshots(NAMES, ["9-2"]) == ["9-1", "9-10"]
-
-
-def test_only_the_changes_since_the_last_copy_are_what_a_power_cut_may_cost():
-    assert is_at_most_one_behind("3-7", ["3-7"])
-    assert is_at_most_one_behind("3-7", ["3-7", "3-8"])
-    assert not is_at_most_one_behind("3-7", ["3-7", "3-9"])
-    assert not is_at_most_one_behind("3-7", ["3-7", "4-1"])
-    assert not is_at_most_one_behind("", [])
