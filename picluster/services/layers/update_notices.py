@@ -52,7 +52,7 @@ def describe_left_files(service: Service, usage: Sequence[DirectoryUsage]) -> It
         places = ", ".join(names) + " and elsewhere" * bool(sizes)
         yield (
             f"{service.name} is recreated, as in Compose, leaving behind {format_size(total_bytes)} outside its mounts, "
-            f"in {places}. To keep a directory, mount it"
+            f"in {places}. You can restore those files until its next update. To keep a directory, mount it"
         )
     all_sizes = {one.path: one.bytes for one in usage}
     if (layer_bytes := sum(all_sizes.values())) - total_bytes >= LARGE_BYTES:

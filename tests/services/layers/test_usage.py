@@ -1,5 +1,7 @@
 """What `doctor` and the plan of an update say about the files in a layer."""
 
+# ruff: noqa: S108  the paths are those in a container
+
 import os
 from types import SimpleNamespace
 
@@ -62,6 +64,35 @@ def test_an_update_names_what_it_leaves_behind_unless_it_is_a_cache_or_gets_a_mo
     usage = measure(tmp_path, {path: (7, time_s), "/macvendor.db": (3 * MB, 5)}, image=["/macvendor.db"])
     notices = list(describe_left_files(read(tmp_path).services[0], usage))
     assert [place in notice and "7 bytes" in notice for notice in notices] == [True] * bool(place)
+
+
+@pytest.mark.parametrize(
+    ("path", "size", "place"),
+    [
+        ("/tmp/paperless/tmpk3v9x1/scan.pdf", MB, "/tmp/paperless/tmpk3v9x1"),
+        ("/tmp/uploads/9f86d081884c7d65", 40_000, "/tmp/uploads"),
+        ("/tmp/order.json", 80, "/tmp"),
+        ("/var/tmp/queue/1.eml", 900, "/var/tmp/queue"),
+        ("/app/tmp/imports/bank.csv", 5_000, "/app/tmp/imports"),
+        ("/tmp/healthy", 3, ""),
+        ("/tmp/nginx.pid", 2, ""),
+        ("/tmp/supervisord.log", MB, ""),
+        ("/tmp/proxy_temp/1/00/0000000001", MB, ""),
+        ("/var/lib/nginx/tmp/fastcgi/1/00/0000000001", MB, ""),
+        ("/tmp/sess_0a1b2c", 4_000, ""),
+        ("/tmp/hsperfdata_root/1", 32_768, ""),
+        ("/tmp/sqlite-3.45.1-5f2c-libsqlitejdbc.so", MB, ""),
+        ("/tmp/jetty-0_0_0_0-8080-war-_-any-12/webapp/index.html", 9_000, ""),
+        ("/tmp/node-compile-cache/v22.11.0-arm64/0a1b2c3d", 9_000, ""),
+        ("/tmp/v8-compile-cache-0/11.3/zSappzSyarn.BLOB", MB, ""),
+        ("/tmp/_MEIk3v9x1/base_library.zip", MB, ""),
+        ("/app/tmp/cache/bootsnap/load-path-cache", MB, ""),
+        ("/run/app/tmp/state.json", 80, ""),
+    ],
+)
+def test_an_update_names_unfinished_work_in_a_temporary_directory_but_no_files_of_a_runtime(tmp_path, path, size, place):
+    notices = describe_left_files(read(tmp_path).services[0], measure(tmp_path, {path: (size, NOW_S)}))
+    assert [f"in {place}." in notice for notice in notices] == [True] * bool(place)
 
 
 def test_an_update_names_a_large_layer_that_each_start_writes(tmp_path):
