@@ -73,6 +73,20 @@ def test_mount_points_stay_in_place_and_all_can_be_undone(top):
 
 
 @pytest.mark.usefixtures("_disks")
+def test_the_next_export_keeps_what_docker_wrote_before_a_rollback(top):
+    exchange = FolderExchange(DockerHost("old", ()), "before-monday")
+    stage(top, exchange)
+    exchange.commit()
+    for name in ("plain", "disk"):
+        (top / "old" / name / "new.eml").touch()
+    paths = exchange.undo(was_used=True)
+    stage(top, exchange := FolderExchange(DockerHost("old", ()), "before-tuesday"))
+    exchange.commit()
+    assert f"{top}/old/plain.from-picluster-monday" in paths
+    assert [str(file).startswith(tuple(paths)) for file in top.rglob("new.eml")] == [True, True]
+
+
+@pytest.mark.usefixtures("_disks")
 @pytest.mark.parametrize("number", [2, 11])
 def test_after_a_failed_rename_all_is_as_it_was(top, monkeypatch, number):
     before = describe_without_times(top / "old")

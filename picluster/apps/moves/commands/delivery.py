@@ -59,6 +59,7 @@ class DockerDelivery:
         self._exchange = FolderExchange(self._host, self.suffix)
         self._copies: Mapping[Volume, list[FolderPair]] = {}
         self._layers: Mapping[Volume, list[MovingLayer]] = {}
+        self._has_started = False
         self._started_s = 0.0
 
     def create_containers(self) -> None:
@@ -94,6 +95,7 @@ class DockerDelivery:
     def start(self) -> None:
         """Start the containers that `create_containers` has created on the host."""
         show_progress(f"starting {self._group.names} on {self._host.name}")
+        self._has_started = True
         for app in self._group.apps:
             self._compose_up(app, "--detach", "--no-recreate")
         self._started_s = time.monotonic()
@@ -114,7 +116,10 @@ class DockerDelivery:
 
     def take_data_back(self) -> None:
         """Undo `copy_data`: restore the folders that the Docker host had before the export."""
-        self._exchange.undo()
+        if paths := self._exchange.undo(was_used=self._has_started):
+            show_message(f"! What was written under Docker is not carried back. It stays on {self._host.name}, in:")
+            for path in paths:
+                show_message(f"    {path}")
 
     def _stage_volume(self, volume: Volume, shell: Shell) -> None:
         self._check_database_logs(shell, volume)

@@ -106,21 +106,28 @@ class FolderExchange:
         self._is_committed = True
         self._run_steps([("rm", "-rf", staged.work_folder) for staged in self._staged_folders])
 
-    def undo(self) -> None:
+    def undo(self, *, was_used: bool = False) -> list[str]:
         """Restore Docker's folders to their state before `commit`, and delete copies that were never committed.
 
-        Data that had taken their place is kept until the next export.
+        Data that had taken their place is kept until the next export. If it `was_used`, it may have changes that the Pis
+        lack. Then it gets paths of its own, which are returned.
         """
+        kept_paths = []
         if self._undo_steps:
             steps: list[Step] = [("mkdir", "-p", "-m", "700", staged.work_folder) for staged in self._staged_folders]
             for (staged, folder), names in self._earlier_names.items():
                 steps += [
                     ("take_out", f"{folder}/{name}", staged.work_folder) for name in self._list_data_entries(folder) - names
                 ]
-            self._run_steps([*steps, *reversed(self._undo_steps), *self._build_sync_steps()])
+            steps += [*reversed(self._undo_steps), *self._build_sync_steps()]
+            for staged in self._staged_folders if was_used else ():
+                kept_paths.append(staged.work_folder + self._suffix.removeprefix("before"))
+                steps.append(("set_aside", staged.work_folder, kept_paths[-1]))
+            self._run_steps(steps)
             self._undo_steps = []
         if not self._is_committed:
             self._run_steps([("rm", "-rf", staged.work_folder) for staged in self._staged_folders])
+        return kept_paths
 
     def _create_work_folder(self, pair: FolderPair, listing: Listing, *, is_mount_point: bool) -> _StagedFolder:
         """Create an empty folder on the host for staging `pair`, and register it for `commit`.
