@@ -10,7 +10,7 @@ Otherwise it finishes it, since clients may have written to the new side for day
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -84,6 +84,9 @@ class IncomingData(Protocol):
     def copy_rest(self) -> None:
         """Copy the last changes after the apps have stopped, and make the copy the volumes' data."""
 
+    def name_written_files(self) -> None:
+        """Tell the owner what the apps wrote on the Pis before the move was undone, and where it stays. This never fails."""
+
 
 class Delivery(Protocol):
     """What an export brings to the machine with Docker."""
@@ -155,7 +158,7 @@ class _Move:
             raise PiclusterError("\n".join([heading, *findings, "To accept this, add --accept-differences"]))
         return bool(findings)
 
-    def _offer_undo(self, heading: str, failures: Sequence[str]) -> None:
+    def _offer_undo(self, heading: str, failures: Sequence[str], after_undo: Callable[[], None] = lambda: None) -> None:
         """Ask whether to undo an interrupted move whose new side fails. Without failures, do nothing.
 
         The new side may have the data of days, so only the owner gives that up. After either answer, this raises
@@ -168,6 +171,7 @@ class _Move:
                 "\n".join([heading, *failures, "To be asked whether to undo the move, run again without --yes"])
             )
         self._undo_after_failure(failures[0], has_switched=True)
+        after_undo()
         _raise_on_failures(f"{heading}, so the move was undone", failures)
 
     def _undo_after_failure(self, cause: object, *, has_switched: bool) -> None:
@@ -207,7 +211,7 @@ class MoveIn(_Move):
         if place is AppPlace.UNPROVED_HERE:
             self.docker.stop()  # the owner may have started it meanwhile
             self.pis.mark(AppPlace.UNPROVED_HERE)
-            self._offer_undo("it does not respond on the Pis", self.pis.await_answer())
+            self._offer_undo("it does not respond on the Pis", self.pis.await_answer(), self.data.name_written_files)
         if place is not None and place.admits_start:
             self._finish()
             return Ending.RESUMED
@@ -239,6 +243,8 @@ class MoveIn(_Move):
             self.docker.check_stopped()
         except (Exception, KeyboardInterrupt) as error:
             self._undo_after_failure(error, has_switched=has_switched)
+            if has_switched:
+                self.data.name_written_files()
             raise
         self._finish()
         return Ending.ACCEPTED if has_doubts or has_differences else Ending.PROVED

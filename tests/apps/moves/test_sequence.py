@@ -51,6 +51,16 @@ def test_docker_cannot_start_the_app_after_an_export_that_has_failed(circumstanc
     assert world.is_blocked
 
 
+@pytest.mark.parametrize("circumstances", [{"differences": ["500"]}, {"failing_side": "pis"}])
+def test_a_rollback_names_what_was_written_on_the_pis(circumstances):
+    world = prepare("up")
+    play(world, "up", doubts=["no route"])
+    assert world.named is None
+    play(world, "up", **circumstances)
+    assert world.named
+    assert world.named == world.data["pis"] - world.data["docker"]
+
+
 def list_moments(verb, **circumstances):
     world = prepare(verb)
     play(world, verb, **circumstances)

@@ -63,6 +63,7 @@ class TwoSides:
         self.differences = differences
         self.is_accepted = is_accepted
         self.moments = []
+        self.named = None
         self.is_killed = False
         self.replaced_data = None
 
@@ -210,6 +211,9 @@ class TwoSides:
     @step
     def copy_rest(self):
         self.data["pis"] = self.data["docker"]
+
+    def name_written_files(self):
+        self.named = self.data["pis"] - self.data["docker"]
 
     @step
     def release_networks(self):

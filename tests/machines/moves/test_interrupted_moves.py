@@ -1,5 +1,6 @@
 """Moves between a real Docker and the Pis are refused, interrupted and killed. An app ends on one side, with all files."""
 
+import re
 import signal
 
 import pytest
@@ -86,9 +87,14 @@ def refuse_a_difference(stage, owner, docker):
 
     compose = stage.desk / "notes/compose.yml"
     text = compose.read_text()
-    compose.write_text(text.replace("httpd -f", "echo /:me:secret >/login; httpd -c /login -f"))
+    compose.write_text(
+        text.replace("httpd -f", "echo new >/pages/fetched.eml; echo /:me:secret >/login; httpd -c /login -f")
+    )
     said = owner.asks(f"{UP} --yes", 1)
     assert [words for words in ("✗ notes", "me@oldpi", "401", "--accept-differences") if words not in said] == []
+    assert "pages/fetched.eml" in said
+    [(folder, node)] = re.findall(r"They stay in (\S+) on (pi\d)", " ".join(said.split()))
+    assert stage.pi(node).run("cat", f"{folder}/pages/fetched.eml").strip() == "new"
     assert list_sides(stage, docker) == ["docker"]
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a run in the background would pass on that it is ignored
     owner.asks(UP, 130, [(YES, "y"), ("y", press_ctrl_c)])

@@ -61,7 +61,9 @@ class Consent:
             show_message(f"! {finding}")
         if not has_moved:
             return ask_yes_or_no("Nothing has been stopped yet. Accept and continue?")
-        show_message("Unless you accept this, the move is undone, and data written since the restart is not carried back.")
+        show_message(
+            "Unless you accept this, the move is undone. Data written since the restart is kept, but not carried back."
+        )
         return ask_yes_or_no("Accept these differences?")
 
     def agrees_to_go_back(self, failures: Sequence[str]) -> bool:

@@ -24,7 +24,10 @@ from picluster.apps.moves.layers.commands.transfer import (
     plan_layers,
     stage_archived_layers,
 )
+from picluster.apps.moves.listings import Listing
+from picluster.apps.moves.requests import ListFolder
 from picluster.apps.moves.sequence import Ending, MoveIn
+from picluster.apps.moves.written_files import describe_written_files, find_written_files
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
@@ -119,6 +122,13 @@ def _conclude(group: MovingGroup, ending: Ending, consent: Consent) -> list[str]
     return [*group.describe(ending, "migrated"), *offer_to_comment_out(group.host, parts, yes=consent.yes)]
 
 
+def _list_again(
+    volume: Volume, copied: Mapping[FolderPair, Listing], folders: dict[str, tuple[Listing, Listing]], shell: Shell
+) -> None:
+    for pair, before in copied.items():
+        folders[pair.folder] = before, send(shell, ListFolder(volume, pair.folder, pair.without))
+
+
 class _IncomingFolders:
     """Copies Docker's folders into the volumes. Implements `picluster.apps.moves.sequence.IncomingData`.
 
@@ -163,6 +173,20 @@ class _IncomingFolders:
         for volume in self._copies:
             show_progress(f"copying the final changes to {volume.name}")
             self._group.pis.work_in_volume(volume, partial(self._finish_copy, volume))
+
+    def name_written_files(self) -> None:
+        """Compare each volume with what was copied into it. A run that has copied nothing names the newest files."""
+        for volume in self._transfers or self._group.pis.volumes:
+            copied = self._transfers[volume].copied if self._transfers else {FolderPair("", ""): {}}
+            folders: dict[str, tuple[Listing, Listing]] = {}
+            show_progress(f"looking for the files that were written to {volume.name} on the Pis")
+            try:
+                node = self._group.pis.work_in_volume(volume, partial(_list_again, volume, copied, folders))
+            except PiclusterError as error:
+                show_message(f"! Anything written to {volume.name} on the Pis stays there, but cannot be listed: {error}")
+                continue
+            for line in describe_written_files(volume, node, find_written_files(folders), is_compared=bool(self._transfers)):
+                show_message(line)
 
     def _copy_first_pass(self, volume: Volume, shell: Shell) -> None:
         """Begin the transfer into one volume, and stage a first copy of its folders from the Docker host."""

@@ -45,6 +45,10 @@ class PiSide:
         self._cluster = connect(session.pool, session.inventory)
         self._stopped_by_order: set[str] = set()
 
+    @property
+    def volumes(self) -> list[Volume]:
+        return list(dict.fromkeys(volume for service in self._services for volume in service.volumes))
+
     def read_place(self) -> AppPlace | None:
         """Return where the group is according to its first app's mark, or None if that has no mark.
 
@@ -166,8 +170,8 @@ class PiSide:
         """Delete the apps' key `from` in the inventory file, since they have moved in."""
         remove_origins(self._session.path, self._apps)
 
-    def work_in_volume(self, volume: Volume, work: Callable[[Shell], None]) -> None:
-        """Open a volume of the stopped apps, and call `work` with a shell on the node that has it open.
+    def work_in_volume(self, volume: Volume, work: Callable[[Shell], None]) -> str:
+        """Open a volume of the stopped apps, and call `work` with a shell on the node that has it open. Return that node.
 
         The apps' floating address is first brought to a node that may open the volume. There is no time limit for the work.
         Raises PiclusterError if it fails.
@@ -185,6 +189,7 @@ class PiSide:
         ]
         if not outcome.ok:
             raise PiclusterError(str(outcome.failure))
+        return holder
 
     def _list_nodes_named(self, name: str) -> list[Node]:
         """Return a list with the inventory's node of this name, or an empty list."""

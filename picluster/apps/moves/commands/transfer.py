@@ -100,6 +100,8 @@ class Transfer:
 
     def __init__(self, host: DockerHost, shell: Shell, volume: Volume, pairs: Sequence[FolderPair]) -> None:
         self.shell = shell
+        self.copied: dict[FolderPair, Listing] = {}
+        """The files in the copy of each folder after the last pass."""
         self._host = host
         self._volume = volume
         self._pairs = pairs
@@ -138,7 +140,8 @@ class Transfer:
             show_progress(f"comparing the copy of {self._volume.name} with {self._host.name}")
             for difference in differences:
                 source = list_tree(self._host, difference.pair.source, difference.pair.without)
-                check_copy(difference.pair.source, source, send(self.shell, ListFolder(self._volume, difference.place)))
+                self.copied[difference.pair] = send(self.shell, ListFolder(self._volume, difference.place))
+                check_copy(difference.pair.source, source, self.copied[difference.pair])
 
     def _begin_pass(self, *, is_last: bool) -> tuple[int, int]:
         """Prepare both machines for a pass. Return when the first pass began, by the host's clock, and the volume's free
