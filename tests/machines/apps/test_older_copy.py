@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 from picluster.core.conditions.reasons import Code
 from tests.household.phone import COMPUTER
-from tests.machines.apps.test_data_of_an_app import begin
+from tests.machines.apps.test_data_of_an_app import begin, kept
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
 from tests.machines.reports import find_reasons, read_services, read_volumes
 from tests.machines.support.fresh import fresh
@@ -20,6 +20,7 @@ volumes:
   photos:
 """
 COMMAND = "services accept album"
+KEPT = "/var/lib/picluster-volumes/album/kept"
 
 
 def asks_the_pis_for_their_storage(owner):
@@ -47,12 +48,18 @@ def takes_over_after_a_restart_of_the_replicator(stage, owner):
     stage.pi(holder).run("systemctl", "restart", "picluster-volumes")
     stage.until(lambda: successor in read_state().get("problems", ()), "the first transfer has failed", 60.0)
     assert successor in read_state()["current"]
+    stage.pi(holder).run("sh", "-c", f"echo last >{KEPT}/../live/photos/last && sync -f {KEPT}")
     stage.world.cut(holder)
     stage.pi(successor).run("systemctl", "start", "picluster-volumes")
     owner.until_served(album="winter")
     stage.world.plug(holder)
     stage.world.wait_for_ssh(holder)
     stage.settled("album", nodes=PIS, most_s=120.0)
+
+    stage.until(lambda: kept(owner, "not-copied"), "the last seconds are set aside", 60.0)
+    assert "services kept" not in owner.asks("ps", 0)
+    assert not list_only_copies(stage)
+    assert not let_a_month_pass(stage, owner, holder)
 
 
 def takes_the_older_copy_by_one_command(stage, owner, inbox):
@@ -84,6 +91,33 @@ def takes_the_older_copy_by_one_command(stage, owner, inbox):
     age = rf"{successor} [^.]*\d+ (s|min)\b"
     assert re.search(age, find_messages()[0])
     assert re.search(age, shown)
+    keeps_the_newer_data_until_it_is_deleted(stage, owner, inbox, holder)
+
+
+def list_only_copies(stage):
+    return [(node.name, one.app, one.kind) for node in stage.settled("album", nodes=PIS).nodes for one in node.only_copies]
+
+
+def let_a_month_pass(stage, owner, node):
+    """Only the replicator's clock advances, since the Pis share the kernel's. Returns the names that remain."""
+    program = f"""import time; from pathlib import Path; from picluster.volumes.system.kept_data import KeptData
+KeptData(lambda: time.time() + 30 * 86_400).delete_old(Path("{KEPT}"), may_expire=True)"""
+    stage.pi(node).run("/opt/picluster/bin/python3", "-c", program)
+    return [piece["place"] for piece in kept(owner, "not-copied") if piece["node"] == node]
+
+
+def keeps_the_newer_data_until_it_is_deleted(stage, owner, inbox, node):
+    stage.until(lambda: list_only_copies(stage) == [(node, "album", "not-copied")], "the agents know of it", 60.0)
+    stage.until(lambda: any("services kept" in one.content["message"] for one in inbox.requests), "the phone knows", 90.0)
+    [place] = let_a_month_pass(stage, owner, node)
+    stage.pi(node).run("systemctl", "restart", "picluster-volumes", "picluster-agent")
+    stage.until(lambda: list_only_copies(stage), "they know again", 60.0)
+    print(shown := owner.asks("ps", 0))
+    assert "picluster services kept album" in shown
+    [piece] = (piece for piece in kept(owner, "not-copied") if piece["place"] == place)
+    owner.asks(f"services kept --delete {piece['id']} --yes", 0)
+    stage.until(lambda: not list_only_copies(stage), "the notice ends", 30.0)
+    assert "services kept" not in owner.asks("ps", 0)
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
