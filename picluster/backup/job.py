@@ -333,6 +333,13 @@ class BackupJob:
             restic.run("forget", "--prune", *sorted(expired_ids))
         return bool(expired_ids)
 
+    def delete_replaced_data(self, id_start: str) -> None:
+        """Delete the version with this ID, which was made before a restore. Raises BackupError if there is none."""
+        matches = [one.id for one in self.list_all_versions() if one.before_restore and one.id.startswith(id_start)]
+        if len(matches) != 1:
+            raise BackupError(f"{id_start} does not name one version from before a restore. See picluster services kept")
+        self._dependencies.restic.run("forget", "--prune", *matches)
+
     def snapshot_host_of(self, service: Service) -> str:
         """Return restic's host name for the service: the cluster's for a single-instance service, else this node's."""
         return self._dependencies.cluster if service.run is RunMode.ONCE else self._dependencies.name

@@ -242,7 +242,8 @@ def find_protected_ids(versions: Sequence[Version], days: int) -> set[str]:
     """Return the IDs of those ordered versions that must not be deleted, whatever their dates say.
 
     These are the last one, the last unmarked one, recent ones with a wrong date, and those just before a leap in time.
-    Recent means among the last `max(days, UNDO_DAYS)` versions.
+    Recent means among the last `max(days, UNDO_DAYS)` versions. So are all that were made before a restore, since no other
+    version has the changes that it replaced.
     """
     recent_versions = [version for version in versions[-max(days, UNDO_DAYS) :] if version.wrong_date]
     believed_versions = [version for version in versions if not version.wrong_date]
@@ -251,7 +252,8 @@ def find_protected_ids(versions: Sequence[Version], days: int) -> set[str]:
             version for version in believed_versions if version.time_s >= believed_versions[-2].time_s - UNDO_S
         ]
     unmarked_versions = [version for version in versions if not version.marks]
-    return {version.id for version in (*recent_versions, *versions[-1:], *unmarked_versions[-1:])}
+    replaced_versions = [version for version in versions if version.before_restore]
+    return {version.id for version in (*recent_versions, *replaced_versions, *versions[-1:], *unmarked_versions[-1:])}
 
 
 def find_version(versions: Iterable[Version], service: str, until_s: float | None = None, id_start: str = "") -> Version:

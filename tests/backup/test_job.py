@@ -130,6 +130,17 @@ def test_a_restore_brings_back_every_byte_and_a_second_one_undoes_it(desk):
     assert desk.content() == spoilt
 
 
+def test_only_data_that_a_restore_has_replaced_can_be_deleted_by_its_id(desk):
+    (desk.data / "file").write_text("one")
+    assert not desk.job.back_up(desk.service).failure
+    desk.job.back_up_before_restore(desk.service)
+    regular, replaced = desk.job.list_versions([desk.service])
+    with pytest.raises(BackupError, match="before a restore"):
+        desk.job.delete_replaced_data(regular.id[:8])
+    desk.job.delete_replaced_data(replaced.id[:8])
+    assert [version.id for version in desk.job.list_versions([desk.service])] == [regular.id]
+
+
 def test_a_service_goes_on_with_its_versions_on_another_node(desk):
     (desk.data / "file").write_text("one")
     assert not desk.job.back_up(desk.service).failure

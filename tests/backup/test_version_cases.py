@@ -83,6 +83,7 @@ def test_a_number_that_has_counted_unnumbered_versions_is_not_older_than_all_of_
         ([version(-3), version(-2), version(-1, damaged=True), version(0, before_restore=True)], 7, {-2, 0}),
         ([version(-900, wrong_date=True), version(-1), version(0)], 3, {-900, 0}),
         ([version(-900, wrong_date=True), version(-1), version(0)], 2, {0}),
+        ([version(-900, before_restore=True), version(-1), version(0)], 2, {-900, 0}),
     ],
 )
 def test_which_versions_stay_whatever_their_dates_say(versions, days, kept):

@@ -57,6 +57,7 @@ class BackupOptions(InventoryOption, PlaceOptions):
     )
     yes: bool = flag("-y", "--yes", help="with --repair: delete damaged versions without asking")
     step: str | None = option("--step", help="")
+    delete_replaced: str | None = option("--delete-replaced", exclusive="action", help="")
     json: bool = flag("--json", help="print everything as JSON")
     nightly: bool = flag(
         "--nightly",
@@ -80,6 +81,9 @@ def run(options: BackupOptions) -> int:
         return repair_repositories(
             options.inventory, options.step, here=options.here, also=options.also, yes=options.yes, as_json=options.json
         )
+    if options.delete_replaced:  # `services kept --delete` asks a node for this
+        open_chosen_repositories(also=options.also)[0].job.delete_replaced_data(options.delete_replaced)
+        return 0
     if options.list and options.here:
         return list_here(options.services, also=options.also, as_json=options.json)
     if options.list:

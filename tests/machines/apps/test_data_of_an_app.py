@@ -131,3 +131,5 @@ def test_a_service_waits_for_its_folder_until_the_owner_gives_that_up(stage):
         owner.asks(f"services kept --restore {replaced['id']}", 2)
         owner.types(f"restore diary --id {replaced['id']}")
         owner.until_served(diary="anew")
+        owner.asks(f"services kept --delete {replaced['id']} --yes", 0)
+        assert replaced["id"] not in [piece["id"] for piece in kept(owner, "before-restore")]
