@@ -164,6 +164,18 @@ class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
         ]
 
 
+class DeleteReplacedByRestore(SoftwareRequest[None]):
+    """Delete one of the backups that `ListReplacedByRestores` lists. Nodes with 0.9.0 or earlier refuse."""
+
+    id: str
+
+    def arguments(self) -> tuple[str, ...]:
+        return ("backup", f"--delete-replaced={self.id}", "--here")
+
+    def read(self, reply: Reply) -> None:
+        reply.check()
+
+
 def map_layer_destinations(service: Service) -> dict[str, str | None]:
     """Map `/` and each mount point of the container to its folder in the layer's volume, or to None if it is elsewhere."""
     assert service.container is not None

@@ -35,6 +35,7 @@ from picluster.services.commands.start_stop import require_services
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.kept_requests import (
     DeleteKeptData,
+    DeleteReplacedByRestore,
     KeptPiece,
     ListKeptData,
     ListReplacedByRestores,
@@ -112,10 +113,8 @@ def run(options: KeptOptions) -> int:
             raise PiclusterError(
                 "\n".join([f"there is no kept data with the ID {piece_id}. See picluster services kept", *warnings])
             )
-        if piece.kind == "before-restore":
-            raise PiclusterError(
-                f"this backup expires automatically. To restore it: picluster restore {piece.volume} --id {piece.id}"
-            )
+        if piece.kind == "before-restore" and options.restore:
+            raise PiclusterError(f"this data is a backup. To restore it: picluster restore {piece.volume} --id {piece.id}")
         if piece.kind == "removed" and options.delete:
             raise PiclusterError(
                 f"all copies of a volume must be deleted together: picluster services remove {piece.volume} --delete-data"
@@ -202,11 +201,16 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     )
     if not ask_owner(question):
         return 0
-    request = DeleteKeptData(identify_controller(), session.inventory, piece.node, piece.place)
+    is_backup = piece.kind == "before-restore"
+    request = (
+        DeleteReplacedByRestore(piece.id)
+        if is_backup
+        else DeleteKeptData(identify_controller(), session.inventory, piece.node, piece.place)
+    )
     outcome = send_quietly(session.pool, _find_piece_node(session, piece), request)[piece.node]
     if not outcome.ok:
         raise ProvisionError(f"{piece.node}: {outcome.failure}")
-    show_lines(f"✓ {piece.place} on {piece.node} was deleted")
+    show_lines(f"✓ the backup {piece.id} was deleted" if is_backup else f"✓ {piece.place} on {piece.node} was deleted")
     volumes = (volume for service in session.inventory.services for volume in service.volumes)
     for volume in {volume for volume in volumes if volume.is_copied and not volume.disk_on(piece.node)}:
         if is_within(piece.place, volume.path) or is_within(piece.place, f"{COPIES}/{volume.name}"):
