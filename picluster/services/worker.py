@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import CompanionPart, Worker
@@ -22,6 +23,7 @@ from picluster.core.model.containers import Port
 from picluster.core.model.services import Check, RunMode, Service, ServiceReport, ServiceState
 from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
+from picluster.services.system.answer_marks import mark_answered
 
 ACTIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNHEALTHY)
 PORTS_S = 5
@@ -42,6 +44,8 @@ class _CheckState:
     """The state of one service's health checks."""
 
     service: Service
+    run_dir: Path | None
+    """Where its answers are marked."""
     due_s: float = 0.0
     failures: int = 0
     """Failed checks in a row, of those that were due."""
@@ -60,6 +64,7 @@ def check_services(
     run_check: Callable[[Check], str],
     watch: AgentClient,
     leads_nowhere: Callable[[Port], bool] = lambda _port: False,
+    run_dir: Path | None = None,
 ) -> None:
     """Run the services' health checks and send the results to the agent, until the companion stops.
 
@@ -67,14 +72,14 @@ def check_services(
     tells whether a published port has lost its firewall rules; if that lasts, the service is unhealthy. `run_check` runs one
     check, and returns its problem, or an empty string if it passes.
     """
-    _run_checks([_CheckState(service) for service in services], run_check, watch, leads_nowhere)
+    _run_checks([_CheckState(service, run_dir) for service in services], run_check, watch, leads_nowhere)
 
 
-def check_called_ports(services: Sequence[Service], watch: AgentClient) -> None:
+def check_called_ports(services: Sequence[Service], watch: AgentClient, run_dir: Path | None = None) -> None:
     """Like `check_services`, for the services of `picluster.services.health.called_ports`."""
     from picluster.services.system.health_checks import run_health_check  # noqa: PLC0415  saves memory on a Pi Zero
 
-    states = [_CheckState(service, called_port=service.tcp_port or 0) for service in services]
+    states = [_CheckState(service, run_dir, called_port=service.tcp_port or 0) for service in services]
     _run_checks(states, run_health_check, watch, lambda _port: False)
 
 
@@ -173,6 +178,8 @@ def _check_and_report(
             problem = run_check(replace(check, target=(str(ports[0]),))) if ports else ""
     else:
         return
+    if not problem and service.app and state.run_dir:
+        mark_answered(state.run_dir, service.name)
     watch.ask(CheckResult(service.name, reported_problem, passed=not problem, port=state.called_port))
 
 
@@ -239,14 +246,14 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
         from picluster.services.health.called_ports import add_called_ports, list_proxy_calls  # noqa: PLC0415  as above
 
         if called_services := add_called_ports(place.inventory, list_proxy_calls(place.inventory)):
-            yield CompanionPart("proxied ports", partial(check_called_ports, called_services, watch))
+            yield CompanionPart("proxied ports", partial(check_called_ports, called_services, watch, place.run_dir))
     if checked_services := [service for service in place.inventory.services if service.check or service.tcp_port]:
         from picluster.services.system.health_checks import run_health_check  # noqa: PLC0415  saves memory on a Pi Zero
         from picluster.services.system.published_ports import PublishedPorts  # noqa: PLC0415  as above
 
         ports = PublishedPorts(on_loss=(place.run_dir / FIREWALL_REQUEST).touch)
         yield CompanionPart(
-            "checks", partial(check_services, checked_services, run_health_check, watch, ports.leads_nowhere)
+            "checks", partial(check_services, checked_services, run_health_check, watch, ports.leads_nowhere, place.run_dir)
         )
 
 

@@ -1,11 +1,9 @@
-"""Starts on a fresh layer, with the real Podman and overlays."""
+"""Only the owner gives a container a fresh layer. These use the real Podman and overlays."""
 
-import json
 import shutil
 import subprocess
 import tempfile
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,7 +13,6 @@ from picluster.core.conditions.reasons import Code, make_reason
 from picluster.provision.remote.edits.kept_layers import find_layers, forget_notice
 from picluster.provision.remote.node import Node
 from picluster.services.layers.places import FRESH_REQUESTS, SET_ASIDE
-from picluster.volumes.layers.system.replicas import has_outdated_layer, mark_outdated
 from tests.podman import own_podman
 from tests.runtime.test_layers import App, pytestmark  # noqa: F401
 
@@ -26,8 +23,8 @@ def app():
         yield App(podman)
 
 
-def request(app, reason="owner"):
-    app.podman.script.write(f"{FRESH_REQUESTS[1:]}/app", f"{reason}\n")
+def request(app):
+    app.podman.script.write(f"{FRESH_REQUESTS[1:]}/app", "owner")
 
 
 def test_a_request_sets_the_layer_aside_once_and_updates_keep_it(app):
@@ -38,7 +35,7 @@ def test_a_request_sets_the_layer_aside_once_and_updates_keep_it(app):
     for mode in "bcd":
         app.run(":", mode)
     [aside] = app.layers.glob("aside-*")
-    assert ((aside / "files/note").read_text(), str((aside / "reason").readlink())) == ("mine\n", "owner")
+    assert ((aside / "files/note").read_text(), read_note(app)) == ("mine\n", ())
 
 
 def test_a_request_also_holds_if_an_earlier_layer_would_return(app):
@@ -47,10 +44,6 @@ def test_a_request_also_holds_if_an_earlier_layer_would_return(app):
     request(app)
     app.run("test ! -e /note", "a")
     assert app.list_layers() == ["aside", "current", "old"]
-
-
-def report_crashes(app, trial_s=10):
-    app.podman.script.write("run/picluster-executor/leases/.app.crashing", f"{trial_s}\n")
 
 
 def read_note(app, name="app"):
@@ -75,11 +68,19 @@ def mounted(app, *words):
         subprocess.run(["umount", "--lazy", app.volume], check=True)
 
 
-def test_the_notice_has_the_id_of_the_layer_until_that_is_restored_or_deleted(app):
-    app.run("touch /lock")
-    request(app, "rehearsal")
+def add_layer(app, name, note):
+    (app.layers / name / "files").mkdir(parents=True)
+    (app.layers / name / "files/note").write_text(note)
+    (app.layers / name / "key").symlink_to((app.layers / "current/key").readlink())
+
+
+def test_the_notice_of_0_9_has_the_id_of_the_layer_until_that_is_restored_or_deleted(app):
+    app.run(":")
+    add_layer(app, "aside-2027-01-04-120000", "mine")
+    (app.layers / "aside-2027-01-04-120000/reason").symlink_to("rehearsal")
+    (app.layers / "current/replaces").symlink_to("aside-2027-01-04-120000")
     for _ in range(2):
-        app.run("test ! -e /lock")
+        app.run("test ! -e /note")
         node, [piece] = list_kept(app)
         assert [(reason.code, reason.value(1)) for reason in read_note(app)] == [(Code.FRESH_LAYER, piece["id"])]
     forget_notice(node, Path(piece["files"]).parent)
@@ -88,92 +89,80 @@ def test_the_notice_has_the_id_of_the_layer_until_that_is_restored_or_deleted(ap
     assert read_note(app) == ()
 
 
-def test_a_trial_that_fails_leaves_the_old_layer_and_no_notice(app):
+def test_the_layers_of_trials_of_0_9_stay_listed_through_updates(app):
     app.run("echo mine >/note")
-    report_crashes(app)
-    with pytest.raises(AssertionError):
-        app.run("cat /note 2>/dev/null || { echo tried >/note; exit 1; }")
-    settings = {"image": app.image, "podman": [], "preparations": [["layer", f"{app.volume}/./_layers/app", ""]]}
-    app.podman.run(app.podman.script.runtime, "clean-up", "app", content=json.dumps(settings).encode())
-    assert (app.run("cat /note"), app.list_layers(), read_note(app)) == ("mine\n", ["current", "old"], ())
-    assert [file.read_text() for file in app.layers.glob("old-trial-*/files/note")] == ["tried\n"]
+    add_layer(app, "old-trial-2027-01-04-120000", "failed")
+    add_layer(app, "trial", "interrupted")
+    assert app.run("cat /note") == "mine\n"
+    for mode in "bcd":
+        app.run(":", mode)
+    notes = [file.read_text() for piece in list_kept(app)[1] for file in Path(piece["files"]).glob("note")]
+    assert sorted(notes) == ["failed", "interrupted"]
 
 
-def test_a_trial_that_is_interrupted_loses_neither_layer(app):
+def test_a_trial_of_0_9_that_had_all_but_passed_is_completed(app):
     app.run("echo mine >/note")
-    report_crashes(app)
-    app.run("test ! -e /note; echo upload >/note")
-    assert (app.run("cat /note"), read_note(app)) == ("mine\n", ())
-    assert [file.read_text() for file in app.layers.glob("aside-*/files/note")] == ["upload\n"]
+    add_layer(app, "trial", "tried")
+    (app.layers / "current").rename(app.layers / "aside-2027-01-04-120000")
+    assert (app.run("cat /note"), app.list_layers()) == ("tried", ["aside", "current"])
 
 
-@pytest.mark.parametrize("ask", [report_crashes, partial(request, reason="rehearsal")])
-def test_only_the_owner_sets_a_database_aside(app, ask):
-    app.run("echo rows >/notes.db")
-    ask(app)
-    assert app.run("cat /notes.db").endswith("rows\n")
-    report_crashes(app, 0)
-    app.run("test -e /notes.db")
-    assert read_note(app, "app.layer") == (make_reason(Code.LAYER_SUSPECTED, "include the database /notes.db"),)
-    request(app)
-    app.run("test ! -e /notes.db")
-    assert (read_note(app), read_note(app, "app.layer")) == ((), ())
-
-
-def test_a_layer_from_an_outdated_replica_is_set_aside_once(app):
+def test_nothing_that_0_9_has_noted_replaces_a_layer(app):
     app.run("echo mine >/note")
-    mark_outdated(app.volume)
-    app.run("test ! -e /note; echo new >/note")
-    assert (app.run("cat /note"), [reason.code for reason in read_note(app)]) == ("new\n", [Code.FRESH_LAYER])
-    assert has_outdated_layer(app.volume)
+    app.podman.script.write("run/picluster-executor/leases/.app.crashing", "10\n")
+    app.podman.script.write("var/lib/picluster-rehearsals/failing-layers/app", str((app.layers / "current/key").readlink()))
+    (app.layers / "current/in-use").touch()
+    (app.layers / "current/outdated").symlink_to("replica")
+    assert (app.run("cat /note"), app.list_layers()) == ("mine\n", ["current"])
 
 
-def test_a_layer_that_cannot_be_mounted_gives_way(app):
+def test_a_layer_that_cannot_be_mounted_waits_for_the_owner(app):
     app.run("echo mine >/note")
     shutil.rmtree(app.layers / "current/work")
     (app.layers / "current/work").touch()
-    assert "tries a fresh layer" in app.run("test ! -e /note")
-    assert (app.layers / "current/files/note").read_text() == "mine\n"
+    with pytest.raises(AssertionError, match="--force-recreate"):
+        app.run(":")
+    assert read_note(app, "app.layer") == (make_reason(Code.LAYER_SUSPECTED, "cannot be mounted"),)
+    assert app.list_layers() == ["current"]
+    request(app)
+    app.run("test ! -e /note")
+    assert read_note(app, "app.layer") == ()
+    assert [file.read_text() for file in app.layers.glob("aside-*/files/note")] == ["mine\n"]
 
 
 def test_a_program_that_is_missing_is_not_put_down_to_the_layer(app):
     app.run("echo mine >/note")
     with pytest.raises(AssertionError):
         app.run(":", options='"--entrypoint=/missing"')
-    assert not {"trial", "aside"} & set(app.list_layers())
+    assert (app.list_layers(), read_note(app, "app.layer")) == (["current"], ())
 
 
-def test_a_volume_that_cannot_hold_an_overlay_does_not_keep_the_container_down(app):
+def test_a_volume_that_cannot_hold_an_overlay_keeps_the_container_down(app):
     folders = {name: app.podman.place / name for name in ("lowerdir", "upperdir", "workdir")}
     for folder in folders.values():
         folder.mkdir()
     with mounted(app, "-t", "overlay", "-o", ",".join(f"{name}={path}" for name, path in folders.items()), "overlay"):
-        for expected in ("1", "11"):
-            assert app.run("printf 1 >>/data/rows; cat /data/rows", mounts='"data/rows:/data"').endswith(f"\n{expected}")
-            assert [reason.code for reason in read_note(app)] == [Code.LAYER_NOT_KEPT]
+        with pytest.raises(AssertionError, match="disposable"):
+            app.run(":")
+        assert [reason.code for reason in read_note(app, "app.layer")] == [Code.LAYER_NOT_KEPT]
         assert app.list_layers() == ["current"]
 
 
-@pytest.mark.parametrize("name", ["big.log", "big.db"])
-def test_a_layer_of_0_7_that_does_not_fit_stays_on_the_card(app, name):
+def test_a_volume_without_room_for_a_layer_keeps_the_container_down(app):
+    with mounted(app, "-t", "tmpfs", "-o", "nr_inodes=4", "tmpfs"), pytest.raises(AssertionError, match="No space left"):
+        app.run(":")
+
+
+def test_a_layer_of_0_7_that_does_not_fit_waits_for_the_owner_and_then_stays_on_the_card(app):
+    name = "big.log"
     file = app.podman.script.write(f"{SET_ASIDE[1:]}/app/current/files/{name}", "1" * 3_000_000)
     architecture = subprocess.run(["dpkg", "--print-architecture"], capture_output=True, text=True, check=True).stdout
     (file.parents[1] / "key").symlink_to(f"{architecture.strip()} {app.image} local")
     with mounted(app, "-t", "tmpfs", "-o", "size=2m", "tmpfs"):
-        if name == "big.db":
-            with pytest.raises(AssertionError, match="do not fit"):
-                app.run(":")
-            assert [reason.code for reason in read_note(app, "app.layer")] == [Code.LAYER_SUSPECTED]
-            request(app)
+        with pytest.raises(AssertionError, match="do not fit"):
+            app.run(":")
+        assert [reason.code for reason in read_note(app, "app.layer")] == [Code.LAYER_SUSPECTED]
+        request(app)
         app.run(f"test ! -e /{name}; head -c 1000000 /dev/zero >/data/rows", mounts='"data/rows:/data"')
         [piece] = list_kept(app)[1]
         assert Path(piece["files"], name).stat().st_size == 3_000_000
-        assert [reason.value(1) for reason in read_note(app)] == [piece["id"]] * (name == "big.log")
-
-
-def test_a_layer_that_fills_its_volume_is_left_to_the_owner(app):
-    with mounted(app, "-t", "tmpfs", "-o", "size=8m", "tmpfs"):
-        app.run("head -c 7500000 /dev/zero >/log")
-        report_crashes(app)
-        app.run("test -e /log")
-        assert read_note(app, "app.layer") == (make_reason(Code.LAYER_SUSPECTED, "fill its volume"),)

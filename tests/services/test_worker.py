@@ -47,6 +47,13 @@ def test_one_failure_is_none_and_a_row_of_them_is():
     assert heard == ["", "", "", "", "no answer", "no answer", ""]
 
 
+@pytest.mark.parametrize("problem", ["", "no answer"])
+def test_an_answer_of_an_app_is_marked_for_the_runtime(tmp_path, problem):
+    watch = agent(ServiceState.RUNNING, [])
+    check_services([replace(DNS, app="dns")], lambda _check: watch.end() or problem, watch, run_dir=tmp_path)
+    assert [file.name for file in tmp_path.iterdir()] == ["answered.dns"] * (not problem)
+
+
 def test_a_port_that_is_reserved_before_its_rules_are_there_causes_no_restart(monkeypatch):
     monkeypatch.setattr("picluster.services.worker.LOST_S", 0)  # however slow the start is
     heard = []

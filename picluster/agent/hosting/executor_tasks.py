@@ -5,7 +5,6 @@ from __future__ import annotations
 from picluster.agent.hosting.kept_orders import KeptOrders
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.hosting.service_catalog import ServiceCatalog
-from picluster.agent.hosting.service_states import ServiceStates
 from picluster.core.model.containers import IMAGES
 from picluster.core.model.executor_messages import Task
 from picluster.core.model.services import RunMode, Service
@@ -14,10 +13,7 @@ from picluster.core.model.services import RunMode, Service
 class ExecutorTasks:
     """Builds the tasks anew for each request, so that they carry the latest orders."""
 
-    def __init__(
-        self, catalog: ServiceCatalog, kept_orders: KeptOrders, rehearsals: LocalRehearsals, states: ServiceStates
-    ) -> None:
-        self._states = states
+    def __init__(self, catalog: ServiceCatalog, kept_orders: KeptOrders, rehearsals: LocalRehearsals) -> None:
         self._catalog = catalog
         self._kept_orders = kept_orders
         self._rehearsals = rehearsals
@@ -60,11 +56,4 @@ class ExecutorTasks:
             used_mb=self.used_mb.get(service.name, 0),
             may_pause=service.name in self._catalog.pausable,
             app=service.app,
-            is_unready=self._is_unready(service),
         )
-
-    def _is_unready(self, service: Service) -> bool:
-        run = self._states.active_runs.get(service.name)
-        if not (run and service.app and (run.problem or (run.passed_ns is None and (service.check or service.tcp_port)))):
-            return False
-        return any(other.app == service.app and other is not service for other in self._catalog.local_services)

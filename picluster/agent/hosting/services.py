@@ -65,7 +65,7 @@ class LocalServices:
         self._paused = PausedServices(node)
         self._states = ServiceStates(executor, node, kept_orders, self.handovers)
         self._events = ServiceEvents(node, self._paused)
-        self._tasks = ExecutorTasks(self.catalog, kept_orders, self.rehearsals, self._states)
+        self._tasks = ExecutorTasks(self.catalog, kept_orders, self.rehearsals)
         self.orders = UserOrders(
             executor, boot, self.catalog, kept_orders, self._tasks, self._states, self._events, self.outbox
         )

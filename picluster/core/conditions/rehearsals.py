@@ -2,8 +2,7 @@
 
 A rehearsal has no network and no devices, which not every program can do without. So a failure counts only if a later
 rehearsal on another node gets further, and a second one on this node fails again. If the node itself lacks something,
-such as a free port, the second one is enough. A copy that works on a fresh layer has shown that the network is not
-the cause.
+such as a free port, the second one is enough.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import enum
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.core.model.snapshot import ServiceView
-from picluster.core.texts.amounts import format_duration, join_with_and
+from picluster.core.texts.amounts import format_duration
 
 
 class Proof(enum.Enum):
@@ -35,10 +34,6 @@ class RehearsalVerdict:
     """The words that follow `pi2 takes over: `, or a whole sentence if the rehearsal has failed."""
     rehearsal: Rehearsal | None = None
 
-    @property
-    def needs_fresh_layer(self) -> bool:
-        return self.proof is Proof.TRIED and bool(self.rehearsal and self.rehearsal.fresh_layers)
-
 
 def find_node_rehearsal(service: ServiceView, node: str) -> Rehearsal | None:
     """Return the node's last rehearsal of the service, or None."""
@@ -59,9 +54,6 @@ def judge_takeover_rehearsal(service: ServiceView, node: str) -> RehearsalVerdic
         text = (
             f"rehearsed {format_duration(rehearsal.age_s)} ago, took {format_duration(rehearsal.ready_ms / 1_000)} to start"
         )
-        if rehearsal.fresh_layers:
-            names = join_with_and(rehearsal.fresh_layers)
-            text += f", but only on a fresh layer. A takeover sets aside the files of {names} outside the mounts"
         return RehearsalVerdict(Proof.TRIED, text, rehearsal)
     if rehearsal.outcome is RehearsalOutcome.SKIPPED:
         return RehearsalVerdict(Proof.NOT_TRIED, f"not tried because {rehearsal.cause}", rehearsal)
@@ -91,8 +83,6 @@ def _judge_failure(service: ServiceView, failure: Rehearsal) -> RehearsalVerdict
     pending_verdict = RehearsalVerdict(
         Proof.PENDING, "not tried yet: the first rehearsal failed and is being rechecked", failure
     )
-    if failure.fresh_layers:
-        return failed_verdict
     control = failure if failure.ran_here else find_control_rehearsal(service, failure)
     if failure.blames_room and control and control.blames_room:
         return failed_verdict  # its next start on the holder would fail too

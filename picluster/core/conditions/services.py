@@ -67,7 +67,7 @@ FIXES = {
         "To restore them, or with --delete to discard them",
         "picluster services kept --restore {id}",
     ),
-    Code.LAYER_NOT_KEPT: ('To accept that, set disposable = ["/"] in [apps.{whole}]', ""),
+    Code.LAYER_NOT_KEPT: ('To reset them at each start, set disposable = ["/"] in [apps.{whole}]', ""),
     # Only nodes with picluster 0.7.0 report these three.
     Code.DATA_OUTSIDE: ("To keep those files, upgrade", UP_COMMAND),
     Code.LAYER_SET_ASIDE: ("To restore or delete it", "picluster services kept {whole}"),
@@ -76,8 +76,9 @@ FIXES = {
 }
 """The advice and command for each reason why a service is unhealthy. All other reasons point to the service's log."""
 SEE_LOG_FIX = ("See its log", "picluster services logs {part}")
-ENDED_FIX = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_FIX[1])
-"""A container that is not restarted gets no trial of a fresh layer."""
+LAYER_FIX = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_FIX[1])
+LAYER_SYMPTOMS = (Code.ENDED, Code.KEEPS_CRASHING, Code.CHECK_FAILED, Code.PORT_SILENT)
+"""A broken layer may be their cause. A container with a supervisor, such as s6, keeps running without an answer."""
 COPY_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY)
 SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL, Code.LAYER_LARGE)
 SEPARATELY_REPORTED_CODES = (*COPY_CODES, *SPACE_CODES, Code.OUTDATED)
@@ -257,8 +258,8 @@ def _build_condition(
 def choose_fix(reasons: Sequence[Reason], service: ServiceView) -> tuple[str, str]:
     """Return advice and command for the first reason that has a fix, or else those for reading the service's log."""
     reason = next((reason for reason in reasons if reason.code in FIXES), None)
-    has_ended = service.app and any(cause.code is Code.ENDED for cause in reasons)
-    advice, command = FIXES[reason.code] if reason else ENDED_FIX if has_ended else SEE_LOG_FIX
+    may_be_layer = service.app and any(cause.code in LAYER_SYMPTOMS for cause in reasons)
+    advice, command = FIXES[reason.code] if reason else LAYER_FIX if may_be_layer else SEE_LOG_FIX
     app = service.app_name
     container = f"{app}/{service.name.removeprefix(f'{app}-')}"
     names = {"whole": app, "part": service.name, "container": container, "id": reason.value(1) if reason else ""}

@@ -52,9 +52,6 @@ class Task:
     """Whether it is paused, and not killed, when its lease is late (`picluster.services.rules.pauses`)."""
     app: str = ""
     """The app that the service is a part of. An agent of 0.5.0 does not name it."""
-    is_unready: bool = False
-    """Whether its unit is active, but fails its check or has not answered yet. It is set only where the app has other
-    containers (`picluster.services.rules.fresh_layers`)."""
 
 
 @frozen_dataclass

@@ -36,8 +36,14 @@ def end_note_name(service: str) -> str:
 
 
 def layer_note_name(service: str) -> str:
-    """Return the name of the note that says why a container that does not run gets no fresh layer."""
+    """Return the name of the note that says why a container cannot start with its layer."""
     return f"{service}.layer"
+
+
+def answer_mark_name(service: str) -> str:
+    """Return the name of the file in the agent's run directory that exists once the container has passed a check of its
+    health or its port. Each start removes it."""
+    return f"answered.{service}"
 
 
 def seed_note_name(service: str) -> str:

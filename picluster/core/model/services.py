@@ -333,8 +333,6 @@ class Rehearsal:
     """Whether the node lacks something that the start needs, such as a free port. No other node has to confirm that."""
     excused: tuple[str, ...] = ()
     """The services that were not started, since they did not work on the holder either."""
-    fresh_layers: tuple[str, ...] = ()
-    """The services that start only on a fresh layer. If the rehearsal has failed, a database in a layer forbids that."""
 
     def with_added_age(self, passed_s: int) -> Rehearsal:
         """Return a copy of the record whose ages are `passed_s` higher."""

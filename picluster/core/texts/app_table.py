@@ -61,8 +61,6 @@ def has_one_copy(view: ServiceView) -> bool:
 
 def build_app_row(snapshot: ClusterSnapshot, name: str, view: ServiceView, succession: Succession) -> AppRow:
     proof = PROOFS.get(succession.verdict.proof) if succession.verdict else None
-    if succession.verdict and succession.verdict.needs_fresh_layer:
-        proof = "tried on a fresh layer"
     successor = ", ".join(filter(None, (succession.successor, proof))) if succession.successor else NO_SUCCESSOR
     return AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), _find_link(snapshot, view))
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from picluster.services.layers.places import REPLACED_PREFIX
+from picluster.services.layers.places import REPLACED_PREFIX, is_replaced_by_update
 
 CURRENT = "current"
 ANY_SETTINGS = "any"
@@ -65,5 +65,5 @@ def plan_layer_change(current_key: str, layers: Collection[str], wanted: LayerKe
     name = re.sub("[^0-9a-z]", "-", rest or architecture)
     if architecture != wanted.architecture:
         return LayerChange((), FOREIGN_PREFIX + name, restored)
-    outdated = (layer for layer in sorted(layers) if layer.startswith(REPLACED_PREFIX) and layer not in usable)
+    outdated = (layer for layer in sorted(layers) if is_replaced_by_update(layer) and layer not in usable)
     return LayerChange(tuple(outdated), REPLACED_PREFIX + name, restored)

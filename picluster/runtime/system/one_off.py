@@ -30,9 +30,7 @@ from picluster.core.portable.processes import capture, run_interactively
 from picluster.core.unit_steps import UnitStep, describe_interrupted_restore
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.places import CONTAINER_MARK
-from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.hook_server import serve_hook
-from picluster.runtime.system.layers.selection import PIN
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network.links import connect_or_log
@@ -187,7 +185,6 @@ def _hide_output_unless_failing() -> Iterator[None]:
 
 
 def _run_container(plan: OneOffPlan) -> int:
-    """Unlike a start, this never tries a fresh layer: a file that is copied into that one could be discarded with it."""
     name = plan.container
     settings = plan.build_settings()
     podman, _, *words = insert_secrets(settings.podman)
@@ -200,7 +197,6 @@ def _run_container(plan: OneOffPlan) -> int:
     code = TERMINATED
     with clean_pins_around(container.pins) as signals:
         has_layer = prepare_files(container, settings.preparations, words)
-        has_layer = has_layer and os.path.isdir(f"{container.pins / PIN}/{CURRENT}")
         if "--network=host" in words and not plan.is_container_running:
             connect_or_log(name, os.getpid())
         with serve_hook(name, words, has_layer=has_layer) as words:

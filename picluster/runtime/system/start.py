@@ -10,19 +10,21 @@ from pathlib import Path
 
 from picluster.core.portable.processes import replace_process, run_interactively
 from picluster.core.unit_steps import RUNTIME, SECRET_WORD, UnitStep
-from picluster.runtime.places import CONMON_PID, CONTAINER_MARK
+from picluster.runtime.places import ANSWER_MARK, CONMON_PID, CONTAINER_MARK
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
 from picluster.runtime.system.hook_server import serve_hook
-from picluster.runtime.system.layers.fallback import Fallback
+from picluster.runtime.system.layers.faults import note_mount_fault
 from picluster.runtime.system.layers.from_podman import take_podman_layer
+from picluster.runtime.system.layers.notices import forget_fault
+from picluster.runtime.system.layers.selection import follow_request
 from picluster.runtime.system.logs import prepare_log
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network import node, packet_rules
 from picluster.runtime.system.network.links import connect_or_log, has_links
-from picluster.runtime.system.notes import read_text
+from picluster.runtime.system.notes import read_text, remove_file
 from picluster.runtime.system.preparations import plant_seed, prepare_files
 from picluster.runtime.system.programs import list_children, read_command_line, report_failure, run
 from picluster.runtime.system.stop import find_exit_code, remove_container
@@ -47,22 +49,15 @@ def start_container(name: str, settings: UnitSettings) -> int:
     has_more_to_do = bool(settings.ready or settings.health_file or settings.cpu_percent)
     if has_more_to_do:
         supervisor.hide_from_programs()  # or Podman would report the end of the start
-    fallback = Fallback(name, settings.preparations)
-    if code := _run_podman(name, settings, fallback):
+    if code := _run_podman(name, settings):
         return code
     if settings.is_oneshot:
         # With a process, the unit is stopped or killed with its address like any other, and runs again at the next start.
         supervisor.report_ready()
         replace_process(["sleep", "infinity"])
     conmon = read_text(CONMON_PID.format(name)).strip()
-
-    def is_running() -> bool:
-        return any(name in word for word in read_command_line(conmon or 0))
-
-    if is_running():
-        if not (code := _complete_start(name, int(conmon), settings, supervisor)):
-            fallback.watch_trial(is_running)
-        return code
+    if any(name in word for word in read_command_line(conmon or 0)):
+        return _complete_start(name, int(conmon), settings, supervisor)
     if has_more_to_do and not settings.ready:
         supervisor.report_ready()
     return (find_exit_code(name) or int(bool(settings.ready))) if has_more_to_do else 0  # it has ended at once
@@ -86,14 +81,17 @@ def prepare_node(name: str, settings: UnitSettings) -> int:
     return int(any(plant_seed(name, *seed) for seed in settings.seeds))
 
 
-def _run_podman(name: str, settings: UnitSettings, fallback: Fallback) -> int:
+def _run_podman(name: str, settings: UnitSettings) -> int:
     podman, _, *words = settings.podman
     node.add_gateway_address(words)
     remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
+    remove_file(ANSWER_MARK.format(name))
+    forget_fault(name)
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     with clean_pins_around(container.pins) as signals:
-        has_layer = fallback.choose_layer(has_layers=prepare_files(container, settings.preparations, words))
+        has_layer = prepare_files(container, settings.preparations, words)
+        follow_request(name, has_layer=has_layer)
         if "--network=host" in words:
             connect_or_log(name, os.getpid())
         if f"--log-opt=path={log_path(name)}" in words:
@@ -101,10 +99,9 @@ def _run_podman(name: str, settings: UnitSettings, fallback: Fallback) -> int:
                 prepare_log(name)
         command = [podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}"]
         code = 0 if signals else _run_with_hook(name, command, words, has_layer=has_layer)
-        if code in NOT_CREATED and has_layer and (has_other_layer := fallback.replace_unmountable_layer()) is not None:
-            remove_container(name, 0)
-            Path(CONTAINER_MARK.format(name)).write_bytes(b"")
-            code = 0 if signals else _run_with_hook(name, command, words, has_layer=has_other_layer)
+        if code in NOT_CREATED and has_layer:
+            with report_failure("its layer cannot be examined"):
+                note_mount_fault(name)
     return TERMINATED if signals else code if code >= 0 else 128 - code
 
 

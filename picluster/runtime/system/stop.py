@@ -8,13 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.portable.processes import capture
-from picluster.runtime.places import CONTAINER_MARK, HEALTH, LINKS_STATE
+from picluster.runtime.places import ANSWER_MARK, CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
-from picluster.runtime.system.layers.power_cuts import mark_unused
-from picluster.runtime.system.layers.trials import end_trial, has_trial, locate_layers
-from picluster.runtime.system.mounts.folders import open_folder
-from picluster.runtime.system.notes import note_path, read_text, remove_file, say, write_text
+from picluster.runtime.system.layers.store import locate_layers
+from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
 from picluster.runtime.system.programs import report_failure, run
 from picluster.services.containers.unit_settings import UnitSettings
 
@@ -73,28 +71,21 @@ def clean_up(name: str, settings: UnitSettings) -> int:
 
         release_rules(name)
     if os.path.exists(mark := CONTAINER_MARK.format(name)):
+        exit_code = None
         with report_failure("its exit code cannot be noted"):
             # systemd misses the code of a container that ends at once, and forgets units that have ended well.
-            if settings.notes_end and not read_text(mark) and (code := find_exit_code(name)) is not None:
-                write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {code}\n")
-        if not read_text(mark):
-            _end_failed_trial(name, locate_layers(name, settings.preparations))
+            if settings.notes_end and not read_text(mark) and (exit_code := find_exit_code(name)) is not None:
+                write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {exit_code}\n")
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
-    with report_failure("the end of its run cannot be noted in its layer"):
-        mark_unused(locate_layers(name, settings.preparations))
+        # Whoever has killed it may have ended its right to write to the volume.
+        if exit_code not in (None, KILLED) and not os.path.lexists(ANSWER_MARK.format(name)):
+            from picluster.runtime.system.layers.leftovers import remove_leftovers  # noqa: PLC0415  few containers end so
+
+            remove_leftovers(name, locate_layers(name, settings.preparations))
     code = apply_database_logs(settings.database_logs)
     return make_room(f"container-{name}.service") or code
-
-
-def _end_failed_trial(name: str, layers: str) -> None:
-    """The next start ends any other trial. A container that was killed may have worked."""
-    with report_failure("the trial of a fresh layer cannot be ended"):
-        if has_trial(layers) and find_exit_code(name) != KILLED:
-            with open_folder(layers, create=False) as folder:
-                end_trial(folder.path, has_failed=True)
-            say(f"{name} has exited on a fresh layer too, so it keeps its earlier one")
 
 
 def apply_database_logs(databases: Sequence[Sequence[str]]) -> int:

@@ -247,12 +247,6 @@ class Executor:
         except OSError as error:
             self._world.emit(f"cannot record the start of {task.name}: {error}")
 
-    def _report_crashes(self, task: Task) -> None:
-        try:
-            self._world.permits.note_crashes(task.name, self._monitor.plan_layer_trial(task))
-        except OSError as error:
-            self._world.emit(f"cannot record the crashes of {task.name}: {error}")
-
     def _set_maintenance(self, *, on: bool) -> None:
         if on != self._maintenance:
             self._world.emit("maintenance began: services will not be started or stopped" if on else "maintenance ended")
@@ -305,7 +299,6 @@ class Executor:
                     world.emit(f"starts {task.name} ({task.unit})")
                     last_end_note = world.own_note(end_note_name(task.name))
                     self._write_start_record(task, last_end_note)
-                    self._report_crashes(task)
                     world.systemd.start(task.unit)
                     self._monitor.record_start(task.name, last_end_note)
                     self._reporter.forget_kill(task.name)

@@ -22,13 +22,6 @@ from picluster.core.model.volume_notes import (
 from picluster.services.daemon.share_watch import ShareWaits, ShareWatch
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.crash_loops import CrashHistory, build_failure_reason
-from picluster.services.rules.fresh_layers import (
-    LONGEST_START_NS,
-    SUSPICIOUS_CRASHES,
-    Neighbour,
-    TrialSchedule,
-    list_neighbours,
-)
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.restarts import RestartState
@@ -61,7 +54,6 @@ class ServiceMonitor:
         self.endings: dict[str, CrashHistory] = defaultdict(CrashHistory)
         self.obstacles: dict[str, Obstacles] = defaultdict(Obstacles)
         self.restarts: dict[str, RestartState] = defaultdict(RestartState)
-        self._trials: dict[str, TrialSchedule] = defaultdict(TrialSchedule)
         self.failure_reasons: dict[str, Reason | None] = {}
         """The reason for each service's last failure."""
         self._cached_views: dict[str, tuple[UnitView, int]] = {}
@@ -88,34 +80,6 @@ class ServiceMonitor:
         self._started.add(service)
         self._cached_views.pop(service, None)
 
-    def plan_layer_trial(self, task: Task) -> int | None:
-        """Call this before each start. Return None unless the container keeps exiting. Then return for how many seconds it
-        has to run on a fresh layer, or 0 if this start is no such trial."""
-        if not task.restart:
-            return None
-        now_ns = self._world.now_ns()
-        restarts = self.restarts[task.name]
-        schedule = self._trials[task.name]
-        schedule.record_start(now_ns, restarts.crashes, self._observe_neighbours(task, now_ns))
-        if restarts.crashes < SUSPICIOUS_CRASHES:
-            return None
-        return restarts.proof_s if schedule.is_trial else 0
-
-    def _observe_neighbours(self, task: Task, now_ns: int) -> list[Neighbour]:
-        neighbours = []
-        for other, is_needed in list_neighbours(task, self._tasks):
-            state = self._world.systemd.state(other.unit)
-            restarts = self.restarts[other.name]
-            schedule = self._trials[other.name]
-            age_ns = restarts.measure_run_ns(now_ns) if other.restart else LONGEST_START_NS if state == "active" else None
-            answers = age_ns is not None and not other.is_unready
-            is_launched = other.name in self._started and state != "failed" and not restarts.is_paused(now_ns)
-            if age_ns is None and is_launched and schedule.started_ns is not None:
-                age_ns = now_ns - schedule.started_ns
-            is_crashing = restarts.crashes >= SUSPICIOUS_CRASHES and not schedule.is_trial
-            neighbours.append(Neighbour(other.name, is_needed, age_ns, answers, restarts.is_resting, is_crashing))
-        return neighbours
-
     def has_started(self, service: str) -> bool:
         return service in self._started
 
@@ -135,7 +99,6 @@ class ServiceMonitor:
         """Forget the service's crashes, its restart history and its refused starts."""
         self.endings[service].forget_crashes()
         self.restarts.pop(service, None)
-        self._trials.pop(service, None)
         self.obstacles[service].dismiss_refusal(self._world.now_ns())
 
     def fetch_failure_reason(self, task: Task) -> bool:
@@ -288,9 +251,6 @@ class ServiceMonitor:
                 make_reason(Code.ENDED, f"exited with code {restarts.code}") if is_final_exit else CRASHES
             )
         is_paused = has_ended and restarts.is_paused(now_ns)
-        is_suspect = is_paused and restarts.crashes >= SUSPICIOUS_CRASHES
-        if is_suspect and self._trials[name].is_due(now_ns, restarts.crashes, self._observe_neighbours(task, now_ns)):
-            restarts.hasten(now_ns)
         # A start that fails before its container runs leaves no note.
         is_resting = restarts.is_resting and (is_paused or view.state != "failed")
         is_resting |= view.state == "deactivating" and name in self._started and restarts.has_run and not task.serves

@@ -9,9 +9,6 @@ hundredths of a second; LIFE-END is in nanoseconds, for the next run of the exec
 
 A container that was started under the present lease also has a file `.NAME.started`, with the note of its ending before
 that start. So the next executor knows whether it has done its work.
-
-Before the start of a container that keeps exiting, `.NAME.crashing` tells the runtime for how many seconds it has to run on
-a fresh layer, or with 0 that this start is no such trial. The runtime removes the file.
 """
 
 from __future__ import annotations
@@ -50,14 +47,6 @@ class Permits:
             file.unlink(missing_ok=True)
         else:
             file.write_text(end_note, encoding="utf-8")
-
-    def note_crashes(self, service: str, trial_s: int | None) -> None:
-        """None deletes the record. Raises OSError."""
-        file = self._directory / f".{service}.crashing"
-        if trial_s is None:
-            file.unlink(missing_ok=True)
-        else:
-            file.write_text(f"{trial_s}\n", encoding="utf-8")
 
     def read_start(self, service: str) -> str | None:
         """Return the end note that was recorded at the service's start, or None if no start is recorded."""

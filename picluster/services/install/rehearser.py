@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 from picluster.agent.install.companion import PART, UNITS, USER
 from picluster.provision.node_context import NodeContext, list_planned_services
-from picluster.provision.resources import AbsentFile, Directory, Resource, TextFile
+from picluster.provision.resources import Directory, Resource, TextFile
 from picluster.provision.restarts import RetiredUnit, Service
-from picluster.services.layers.places import FAILING_LAYERS
 from picluster.services.rehearsals.records import PLACE, UNIT
 
 TRIGGER = UNIT.replace(".service", ".path")
@@ -16,10 +15,7 @@ TRIGGER = UNIT.replace(".service", ".path")
 
 def list_rehearser_resources(context: NodeContext) -> Iterator[Resource]:
     """Yield the resources that install the units for rehearsals, or remove them if the node has no rehearsed service."""
-    services = list(list_planned_services(context.inventory, context.node))
-    for service in services:
-        if service.layer and not service.is_rehearsed:
-            yield AbsentFile(PART, f"{FAILING_LAYERS}/{service.name}")
+    services = list_planned_services(context.inventory, context.node)
     if not any(service.is_rehearsed for service in services):
         yield from (RetiredUnit(PART, name, f"{UNITS}/{name}") for name in (TRIGGER, UNIT))
         return

@@ -3,12 +3,15 @@
     VOLUME/_layers/SERVICE/
         current/files     the upper directory of an overlay (Documentation/filesystems/overlayfs.rst)
         current/key       a link whose text is `ARCHITECTURE IMAGE-ID SETTINGS`; the layer is used only with these
-        current/in-use    exists while the container runs, and so after a power cut
         old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
         other-NAME/       a layer of another architecture, or one from Docker for another image
-        aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it. The link `reason` says why
-        current/replaces  a link to that layer, if the owner has not asked for the fresh one. `ps` names it while it exists
-        trial/            a fresh layer that is mounted in place of `current`, until it has worked or failed
+        aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it
+
+picluster 0.9.0 replaced layers without the owner's asking, and may have left these:
+
+        current/replaces  a link to such a layer, whose link `reason` says why. `ps` names it while it exists
+        trial/            a fresh layer that was mounted in place of `current`. The next start sets it aside
+        old-trial-TIME/   one on which the container has exited too. Only the owner deletes it
 
 `SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
 """
@@ -22,19 +25,11 @@ ASIDE_PREFIX = "aside-"
 ASIDE_TIME = "%Y-%m-%d-%H%M%S"
 """In UTC. A number follows if the name is taken."""
 FRESH_REQUESTS = "/run/picluster-fresh"
-"""A file with a container's name makes its next start on this node set the layer aside. It has a word for the reason."""
+"""A file with a container's name makes its next start on this node set the layer aside."""
 BY_OWNER = "owner"
-BY_REHEARSAL = "rehearsal"
-BY_REPLICA = places.BY_REPLICA
-BY_CRASHES = "crashes"
-BY_MOUNT = "mount"
-BY_SIZE = "size"
-REASON = places.REASON
-OUTDATED = places.OUTDATED
+"""The text of such a file. The runtime of 0.9.0 reads it."""
+REASON = "reason"
 REPLACES = "replaces"
-IN_USE = "in-use"
-FAILING_LAYERS = "/var/lib/picluster-rehearsals/failing-layers"
-"""A file with a container's name has the key of a layer on which its rehearsal has failed here, while a fresh one worked."""
 TRIAL = "trial"
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
@@ -50,3 +45,8 @@ SET_ASIDE = "/var/lib/containers/picluster-layers"
     NAME/managed         Podman's own layer has none of its files any more
 """
 MARK = "has-data"
+
+
+def is_replaced_by_update(layer: str) -> bool:
+    """Tell by its name whether the next update deletes a layer."""
+    return layer.startswith(REPLACED_PREFIX) and not layer.startswith(REPLACED_PREFIX + TRIAL)

@@ -13,7 +13,6 @@ from picluster.services.rules.crash_loops import LONG_RUN_NS, MOST_CRASHES, SHOR
 
 FIRST_PAUSE_NS = 100 * NS_PER_MS
 LONGEST_PAUSE_NS = 60 * NS_PER_S
-SHORTENED_PAUSE_NS = 200 * NS_PER_MS
 GOOD_RUN_NS = 10 * NS_PER_S
 """A run of this length resets the pause before a restart."""
 NEVER_NS = 1 << 63
@@ -75,24 +74,6 @@ class RestartState:
     def has_run(self) -> bool:
         """Whether the container's unit was active since its last exit."""
         return self._began_ns is not None
-
-    @property
-    def crashes(self) -> int:
-        return self._crashes
-
-    @property
-    def proof_s(self) -> int:
-        """How long a run has to last to show that the crashes have ended."""
-        return self._recovery_run_ns // NS_PER_S
-
-    def measure_run_ns(self, now_ns: int) -> int | None:
-        """Return for how long the container's unit has been active, or None if it is not."""
-        return None if self._began_ns is None else now_ns - self._began_ns
-
-    def hasten(self, now_ns: int) -> None:
-        """Shorten the pause before a restart, if the policy allows one."""
-        if self._due_ns != NEVER_NS:
-            self._due_ns = min(self._due_ns, now_ns + SHORTENED_PAUSE_NS)
 
     def is_paused(self, now_ns: int) -> bool:
         """Tell whether the container has exited and its restart is not due yet, or never will be."""

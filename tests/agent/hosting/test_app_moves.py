@@ -41,7 +41,7 @@ class Pi:
         self.home, self.name, self.digest, self.version = home, name, "first", 10**6
         self.began, self.states, self.notes, self.to_executor, self.to_agent = {}, {}, {}, [], []
         processes = SimpleNamespace(pids=lambda part: frozenset({7} if part in self.began else ()), kill=pytest.fail)
-        permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None, note_crashes=lambda *_: None)
+        permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None)
         world = ExecutorDependencies(lambda: home.now_s * S, self, self, processes, permits, exists, 1_024, pytest.fail, str)
         notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest, None)}
         details = {"Result": "exit-code", "ExecMainStatus": str(REFUSED)}

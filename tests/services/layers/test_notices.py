@@ -15,9 +15,12 @@ from tests.core.conditions.test_verdicts import cluster, once
     ("state", "reason", "command"),
     [
         (ServiceState.RUNNING, make_reason(Code.FRESH_LAYER, "it kept exiting", "0a1b"), "services kept --restore 0a1b"),
-        (ServiceState.RUNNING, make_reason(Code.LAYER_NOT_KEPT, "cannot hold an overlay"), "in [apps.wiki]"),
-        (ServiceState.FAILED, make_reason(Code.LAYER_SUSPECTED, "fill its volume"), "up --force-recreate wiki/worker"),
+        (ServiceState.FAILED, make_reason(Code.LAYER_NOT_KEPT, "cannot hold an overlay"), "in [apps.wiki]"),
+        (ServiceState.FAILED, make_reason(Code.LAYER_SUSPECTED, "cannot be mounted"), "up --force-recreate wiki/worker"),
         (ServiceState.FAILED, make_reason(Code.ENDED, "exited with code 1"), "up --force-recreate wiki/worker"),
+        (ServiceState.FAILED, make_reason(Code.KEEPS_CRASHING), "up --force-recreate wiki/worker"),
+        (ServiceState.UNHEALTHY, make_reason(Code.CHECK_FAILED, "it was refused"), "up --force-recreate wiki/worker"),
+        (ServiceState.RUNNING, make_reason(Code.PORT_SILENT, 8080), "up --force-recreate wiki/worker"),
     ],
 )
 def test_ps_has_the_reason_and_the_command(state, reason, command, has_other_part):

@@ -42,7 +42,7 @@ def find_layers(
         for files in top.glob("_layers/*/*/files"):
             name = files.parents[1].name
             is_at_home = name in layers and (layer_volumes or {}).get(name, volume) == volume
-            is_in_use = files.parent.name in ("new", "trial") or (files.parent.name == "current" and is_at_home)
+            is_in_use = files.parent.name == "new" or (files.parent.name in ("current", "trial") and is_at_home)
             if not is_in_use and files.resolve() == top.resolve() / files.relative_to(top):
                 found.append((files.parent, files, f"{volume}/_layers"))
     for path, files, parent in found:

@@ -14,14 +14,13 @@ from contextlib import chdir
 from picluster.core.system.network.namespaces import MS_NODEV
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.layers.selection import PIN
-from picluster.runtime.system.layers.trials import has_trial
 from picluster.runtime.system.mounts.databases import RENEWED
 from picluster.runtime.system.mounts.folders import Folder, find_folder
 from picluster.runtime.system.mounts.kernel import bind, mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import read_text
 from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import DISPOSABLE, TRIAL
+from picluster.services.layers.places import DISPOSABLE
 
 MERGED = "merged"
 OPTIONS = "upperdir=files,workdir=work,index=off,metacopy=off,redirect_dir=off,xino=off"
@@ -31,7 +30,7 @@ OPTIONS = "upperdir=files,workdir=work,index=off,metacopy=off,redirect_dir=off,x
 def mount_layer(name: str, image_root: str) -> str:
     """Return the container's new root folder."""
     pins = Pins(name)
-    layer = f"{pins / PIN}/{TRIAL if has_trial(pins / PIN) else CURRENT}"
+    layer = f"{pins / PIN}/{CURRENT}"
     excluded = _list_excluded_paths(name, image_root, f"{layer}/files")
     for path in excluded:
         _clear_excluded_directory(image_root, f"{layer}/files", path)

@@ -17,20 +17,21 @@ from picluster.runtime.rules.layer_choice import (
     is_layer_for,
     plan_layer_change,
 )
-from picluster.runtime.rules.layer_trials import choose_free_name
-from picluster.runtime.system.layers.notices import note_suspicion
-from picluster.runtime.system.layers.trials import begin_layer, end_trial, format_time
+from picluster.runtime.system.layers.notices import NOT_KEPT, SUSPECTED, note_fault, note_replaced_layer
+from picluster.runtime.system.layers.store import begin_layer, end_trial, has_files, replace_layer, set_aside
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.folders import open_folder, read_link, remove_tree, replace_link
 from picluster.runtime.system.mounts.kernel import forbid_links
-from picluster.runtime.system.notes import read_text, say
+from picluster.runtime.system.mounts.pins import Pins
+from picluster.runtime.system.notes import remove_file, say
 from picluster.runtime.system.programs import run
-from picluster.services.layers.places import ASIDE_PREFIX, BY_OWNER, BY_SIZE, FRESH_REQUESTS, REASON, REPLACES, SET_ASIDE
+from picluster.services.layers.places import FRESH_REQUESTS, SET_ASIDE
 
 MANAGED = "managed"
 PIN = "layers"
-CANNOT_STORE = (errno.ENOSPC, errno.EDQUOT, errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
-"""The errors of a file system that is full, or has no links or modes, such as exFAT and SMB."""
+FULL = (errno.ENOSPC, errno.EDQUOT)
+UNSUPPORTED = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
+"""The errors of a file system that has no links or modes, such as exFAT and SMB."""
 FITTING_SHARE = 0.9
 
 
@@ -48,24 +49,32 @@ def open_layers(container: NewContainer, folder: str) -> None:
         with open_folder(folder):
             container.pins.pin(folder, PIN)
         forbid_links(layers := container.pins / PIN)
-        end_trial(layers, has_failed=False)
+        end_trial(layers)
         if not os.path.isdir(f"{layers}/{CURRENT}"):
             _adopt_local_layer(container.name, layers)
 
 
 def _adopt_local_layer(name: str, layers: str) -> None:
-    """Move the layer that the container has had on this node alone into the volume. If it does not fit, it stays."""
+    """Move the layer that the container has had on this node alone into the volume.
+
+    Raises OSError if it does not fit, unless the owner has asked for a fresh layer. It then stays on the card.
+    """
     earlier = f"{SET_ASIDE}/{name}/{CURRENT}"
     if not os.path.isdir(earlier):
         return
     key = f"{os.readlink(f'{earlier}/key').rpartition(' ')[0]} {ANY_SETTINGS}"
     try:
-        _copy_layer(earlier, layers, key)
+        with _note_unsupported_volume(name):
+            _copy_layer(earlier, layers, key)
     except OSError as error:
         remove_tree(f"{layers}/new")
-        if error.errno not in CANNOT_STORE:
+        if error.errno not in FULL:
             raise
-        _leave_on_card(name, layers, key)
+        if not os.path.exists(f"{FRESH_REQUESTS}/{name}"):
+            note_fault(name, SUSPECTED, "do not fit into its volume")
+            raise OSError(f"the files of {name} do not fit into its volume. Raise its size") from error
+        set_aside(f"{SET_ASIDE}/{name}", CURRENT)
+        say(f"the files that {name} had outside its mounts stay on this node's card. See picluster services kept")
         return
     remove_tree(earlier)
     say(f"the files that {name} had outside its mounts are in its volume from now on")
@@ -87,43 +96,15 @@ def _copy_layer(earlier: str, layers: str, key: str) -> None:
         folder.sync()
 
 
-def _leave_on_card(name: str, layers: str, key: str) -> None:
-    """Set the local layer aside where it is. Raises OSError if it has a database, and the owner has not asked for that."""
-    card = f"{SET_ASIDE}/{name}"
-    is_requested = read_text(f"{FRESH_REQUESTS}/{name}").strip() == BY_OWNER
-    if not is_requested and (obstacle := describe_database(f"{card}/{CURRENT}")):
-        note_suspicion(name, f"do not fit into its volume, and {obstacle}")
-        raise OSError(f"the files of {name} do not fit into its volume. Raise its size, or start it on a fresh layer")
-    aside = f"{card}/{choose_free_name(ASIDE_PREFIX + format_time(), os.listdir(card))}"
-    replace_link(f"{card}/{CURRENT}/{REASON}", BY_SIZE)
-    os.rename(f"{card}/{CURRENT}", aside)
-    say(f"the files that {name} had outside its mounts do not fit into its volume. See picluster services kept")
-    with _unless_it_cannot_be_stored():
-        draft = begin_layer(layers, key)
-        if not is_requested:
-            os.symlink(aside, f"{draft}/{REPLACES}")
-        os.rename(draft, f"{layers}/{CURRENT}")
-
-
 @contextmanager
-def _unless_it_cannot_be_stored() -> Iterator[None]:
-    """The container then has no `current` layer, and runs on Podman's."""
+def _note_unsupported_volume(name: str) -> Iterator[None]:
+    """Without a layer, the container would lose its files at each start. So it stays down."""
     try:
         yield
     except OSError as error:
-        if error.errno not in CANNOT_STORE:
-            raise
-
-
-def describe_database(layer: str) -> str:
-    """Return why only the owner may set the layer aside, or an empty string."""
-    from picluster.volumes.layers.system.databases import find_database  # noqa: PLC0415  few starts need it
-
-    try:
-        database = find_database(f"{layer}/files")
-    except OSError as error:
-        return f"cannot be searched for a database ({error.strerror})"
-    return database and f"include the database {database}"
+        if error.errno in UNSUPPORTED:
+            note_fault(name, NOT_KEPT, "cannot store them")
+        raise
 
 
 def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequence[str]) -> None:
@@ -147,5 +128,16 @@ def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequ
         os.rename(f"{layers}/{change.restored}", current)
         replace_link(f"{current}/key", str(key))
     else:
-        with _unless_it_cannot_be_stored():
+        with _note_unsupported_volume(container.name):
             os.rename(begin_layer(layers, str(key)), current)
+
+
+def follow_request(name: str, *, has_layer: bool) -> None:
+    """Give the container a fresh layer if the owner has asked for one. Nothing else replaces the selected layer."""
+    layers = Pins(name) / PIN
+    if os.path.exists(request := f"{FRESH_REQUESTS}/{name}"):
+        if has_layer and has_files(layers):
+            replace_layer(layers)
+            say(f"{name} starts on a fresh layer. Its earlier one is set aside: picluster services kept")
+        remove_file(request)
+    note_replaced_layer(name, layers)

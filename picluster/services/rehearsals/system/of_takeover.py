@@ -30,13 +30,11 @@ from picluster.errors import ControlError, CopyTooLargeError, GaveWayError, Picl
 from picluster.inventory.groups import ServiceGroup, group_of
 from picluster.services.health.known_checks import find_port_check
 from picluster.services.rehearsals.copy_settings import list_rehearsal_gaps
-from picluster.services.rehearsals.fresh_layers import judge_fresh_start, try_fresh_layers
 from picluster.services.rehearsals.records import REQUEST, RehearsalRecord, record_rehearsal, record_setup_error, redact_line
 from picluster.services.rehearsals.results import CopyResult, judge_failure, judge_success
 from picluster.services.rehearsals.schedule import find_app_holder, group_rehearsed_services
 from picluster.services.rehearsals.setup_retries import retry_on_setup_error
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
-from picluster.services.rehearsals.system.layer_findings import write_failing_layers
 from picluster.services.rehearsals.system.node_checks import (
     UnmetNeed,
     describe_taken_port,
@@ -50,7 +48,6 @@ from picluster.services.rehearsals.system.second_copy import SecondCopy, describ
 from picluster.services.rehearsals.system.snapshots import create_temporary_snapshots, find_rehearsal_obstacle
 from picluster.services.system.health_checks import run_health_check
 from picluster.services.system.reported_version import read_reported_version
-from picluster.volumes.layers.system.databases import find_database
 from picluster.volumes.system.btrfs import PLACE
 
 CONFIGURATION = Path("/etc/picluster/agent.toml")
@@ -116,8 +113,6 @@ def _rehearse_and_record(slot: RehearsalSlot, inventory: Inventory, node: str, p
             records.replace_record(record_setup_error(last, rehearsal, machine, time.time(), is_asked=is_asked), subjects)
         )
         return
-    others = [service.name for service in inventory.services if service.app_name != subject]
-    write_failing_layers(takeover.layer_keys if rehearsal.outcome is RehearsalOutcome.PASSED else {}, others)
     record = record_rehearsal(last, rehearsal, machine, time.time(), is_asked=is_asked)
     write_records(records.replace_record(record.watch_ports(takeover.ports), subjects))
 
@@ -132,8 +127,6 @@ class TakeoverRehearsal:
         self._blank = blank
         self.ports: list[Port] = []
         """The ports of the node that the app needs, as far as they are known."""
-        self.layer_keys: dict[str, str] = {}
-        """The keys of the layers on which the copies fail, by service."""
 
     def rehearse(self, member: str) -> Rehearsal:
         """Check the node, run copies of the group of the service `member`, and return the result of the rehearsal.
@@ -181,36 +174,22 @@ class TakeoverRehearsal:
         and so have to answer. `gaps` describes what the copies are known to lack; any entry turns a pass into a skip.
         """
         ending = self._run_copies(group, snapshot)
-        fresh: tuple[str, ...] = ()
-        if ending.reason:
-            with_layer = [part.name for part in group.services if part.layer]
-            fresh, ending = try_fresh_layers(ending, with_layer, partial(self._run_copies, group, snapshot))
         if ending.reason:
             return build_failed_rehearsal(self._blank, ending, self._node, group)
         self.ports += ending.listeners
         if taken_ports := [
             port for port in ending.listeners if not self._blank.ran_here and is_port_taken(port, is_shared=True)
         ]:
-            second_run = self._run_copies(group, snapshot, fresh, taken_ports)
+            second_run = self._run_copies(group, snapshot, taken_ports)
             need = describe_taken_port(second_run.part, taken_ports[0])
             if second_run.reason:
                 return self._blame_node(need)
             gaps = [need.cause, *gaps]
-        success = judge_success(self._blank, replace(ending, gaps=(*gaps, *ending.gaps)), works_on_holder)
-        return judge_fresh_start(success, fresh, self._examine_layers(group, fresh) if fresh else ())
+        return judge_success(self._blank, replace(ending, gaps=(*gaps, *ending.gaps)), works_on_holder)
 
-    def _examine_layers(self, group: ServiceGroup, names: Sequence[str]) -> list[tuple[str, str]]:
-        """Note the keys of these services' layers, and return each service that has a database there, with its path."""
-        with create_temporary_snapshots(group.volumes) as place:
-            layers = {part.name: f"{place}{part.layer.path}/current" for part in group.services if part.layer}
-            self.layer_keys = {name: str(Path(layers[name], "key").readlink()) for name in names}
-            return [(name, path) for name in names if (path := find_database(f"{layers[name]}/files"))]
-
-    def _run_copies(
-        self, group: ServiceGroup, snapshot: ClusterSnapshot, fresh: Sequence[str] = (), taken_ports: Sequence[Port] = ()
-    ) -> CopyResult:
-        """Start copies of the group on temporary snapshots of its volumes, with fresh layers for these services and with
-        these ports occupied, and return the result."""
+    def _run_copies(self, group: ServiceGroup, snapshot: ClusterSnapshot, taken_ports: Sequence[Port] = ()) -> CopyResult:
+        """Start copies of the group on temporary snapshots of its volumes, with these ports occupied, and return the
+        result."""
         silent_services = {
             view.name
             for view in snapshot.services
@@ -220,7 +199,7 @@ class TakeoverRehearsal:
         with create_temporary_snapshots(group.volumes) as place:
             copy = SecondCopy(self._slot, self._inventory, group.services, place)
             guard = _make_guard(self._slot, group, snapshot)
-            return copy.simulate_takeover(WATCH_S, silent_services, guard, taken_ports, fresh)
+            return copy.simulate_takeover(WATCH_S, silent_services, guard, taken_ports)
 
     def _has_moved_its_known_port(self, service: Service) -> bool:
         """Tell whether the running service is silent at a port that its settings do not name, and its image usually has."""

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from picluster.agent.commands.agent_access import RUN_DIR
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import IMAGES, Mount, Port
 from picluster.core.model.inventory import Inventory
@@ -34,7 +35,6 @@ from picluster.services.rehearsals.copy_units import (
 )
 from picluster.services.rehearsals.results import ILLEGAL_INSTRUCTION, CopyResult
 from picluster.services.rehearsals.system.copy_networks import NODE, create_copy_networks, namespace_path, set_sysctls
-from picluster.services.rehearsals.system.layer_findings import request_fresh_layers
 from picluster.services.rehearsals.system.node_checks import is_share_alive
 from picluster.services.rehearsals.system.node_ports import bind_port, list_listeners
 from picluster.services.rehearsals.system.overlays import mount_overlay
@@ -47,6 +47,7 @@ from picluster.services.rehearsals.system.rehearsal_slot import (
 )
 from picluster.services.rehearsals.system.stand_ins import StandIns
 from picluster.services.rules.crash_loops import MOST_CRASHES
+from picluster.services.system.answer_marks import mark_answered
 from picluster.services.system.health_checks import run_health_check
 from picluster.services.system.stored_images import read_image_configuration
 from picluster.services.updates.items import FileItem, ImageItem, Item
@@ -114,20 +115,15 @@ class SecondCopy:
             return self._run_trials(trials, progress, lambda: None)
 
     def simulate_takeover(
-        self,
-        watch_s: float,
-        silent: Collection[str],
-        guard: Callable[[], None],
-        taken: Sequence[Port] = (),
-        fresh: Collection[str] = (),
+        self, watch_s: float, silent: Collection[str], guard: Callable[[], None], taken: Sequence[Port] = ()
     ) -> CopyResult:
         """Start and restart the copies as the executor would in a takeover, watch them, remove them, and return the result.
 
         The ports of the `silent` services do not answer on the holder either. `guard` is called at each poll. Copies in the
         node's network find the ports in `taken` occupied. `watch_s` limits how long each copy is watched, but one whose
-        readiness cannot be checked gets up to `UNCHECKED_S`. The services in `fresh` start on a fresh layer.
+        readiness cannot be checked gets up to `UNCHECKED_S`.
         """
-        with self._install_temporarily(fresh), ExitStack() as placeholders:
+        with self._install_temporarily(), ExitStack() as placeholders:
             with self._namespaces[NODE].enter():
                 for port in dict.fromkeys(replace(port, at="") for port in taken):
                     placeholders.enter_context(bind_port(port, is_shared=False))
@@ -154,8 +150,12 @@ class SecondCopy:
         Its output is not quoted: the reason is published, and without a network a check may print what it otherwise never
         does.
         """
+        name = self._copy_names[service.name]
         with self._namespaces[service.name].enter():
-            return run_health_check(adapt_check_to_copy(check, service, self._copy_names[service.name]), quotes_output=False)
+            problem = run_health_check(adapt_check_to_copy(check, service, name), quotes_output=False)
+        if not problem:
+            mark_answered(RUN_DIR, name)
+        return problem
 
     def _list_copies(self) -> list[Service]:
         """Return the services, each with the unit of its copy in place of its own."""
@@ -253,12 +253,11 @@ class SecondCopy:
         return ""
 
     @contextmanager
-    def _install_temporarily(self, fresh: Collection[str] = ()) -> Iterator[None]:
+    def _install_temporarily(self) -> Iterator[None]:
         """Create the networks, files and units of the copies for the block. Afterwards, kill the copies and remove all
         that."""
         with create_copy_networks(self._services, self._addresses) as self._namespaces, self._stage.allow_copies():
             self._install()
-            request_fresh_layers({copy: name in fresh for name, copy in self._copy_names.items()})
             yield
 
     def _install(self) -> None:

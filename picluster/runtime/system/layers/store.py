@@ -1,0 +1,64 @@
+"""Creates layers and sets them aside. `layers` is the open folder of a container's layers."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from itertools import count
+
+from picluster.runtime.rules.layer_choice import CURRENT
+from picluster.runtime.system.mounts.folders import find_folder, open_folder, read_link, remove_tree
+from picluster.services.containers.places import INSIDE
+from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, SET_ASIDE, TRIAL
+
+
+def locate_layers(name: str, preparations: Sequence[Sequence[str]]) -> str:
+    """Return the folder of the container's layers. A unit of 0.7.0 names none."""
+    return next((words[1] for words in preparations if words[0] == "layer" and words[1]), f"{SET_ASIDE}{INSIDE}{name}")
+
+
+def begin_layer(layers: str, key: str) -> str:
+    """Return the path of an empty layer that is not in use yet. Only root may look into layers, which have secrets and
+    setuid programs."""
+    os.chmod(layers, 0o700)
+    remove_tree(draft := f"{layers}/new")
+    os.makedirs(f"{draft}/files")
+    os.symlink(key, f"{draft}/key")
+    return draft
+
+
+def has_files(layers: str, layer: str = CURRENT) -> bool:
+    if (files := find_folder(f"{layers}{INSIDE}{layer}/files")) is None:
+        return False
+    with files:
+        return not files.is_empty()
+
+
+def set_aside(layers: str, layer: str) -> None:
+    """Give the layer a name under which only the owner deletes it. A Pi without a clock may see the same time twice."""
+    first = f"{layers}/{ASIDE_PREFIX}{time.strftime(ASIDE_TIME, time.gmtime())}"
+    places = (first if number == 1 else f"{first}-{number}" for number in count(1))
+    os.rename(f"{layers}/{layer}", next(place for place in places if not os.path.lexists(place)))
+
+
+def replace_layer(layers: str) -> None:
+    """Set the current layer aside, and put an empty one in its place."""
+    draft = begin_layer(layers, read_link(f"{layers}/{CURRENT}/key"))
+    set_aside(layers, CURRENT)
+    os.rename(draft, f"{layers}/{CURRENT}")
+    with open_folder(layers) as folder:
+        folder.sync()
+
+
+def end_trial(layers: str) -> None:
+    """Keep both layers of a trial that 0.9.0 has left. Without a current layer, that release had already chosen the
+    trial's."""
+    if not os.path.lexists(trial := f"{layers}/{TRIAL}"):
+        return
+    if not os.path.lexists(current := f"{layers}/{CURRENT}"):
+        os.rename(trial, current)
+    elif has_files(layers, TRIAL):
+        set_aside(layers, TRIAL)
+    else:
+        remove_tree(trial)

@@ -1,0 +1,16 @@
+"""Tells the runtime that a container has answered, so that it removes nothing from its layer when it exits."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.service_notes import answer_mark_name
+
+
+def mark_answered(run_dir: Path, service: str) -> None:
+    """No link is followed, since root calls this too, and the agent's user owns the directory. A failure is ignored: it
+    costs at most the files that name a dead process."""
+    with suppress(OSError):
+        os.close(os.open(run_dir / answer_mark_name(service), os.O_CREAT | os.O_EXCL, 0o644))
