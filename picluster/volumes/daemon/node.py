@@ -128,12 +128,6 @@ class SnapshotStorage(Protocol):
     def drop_live(self, volume: Volume) -> None:
         """Delete the data that a service has used here."""
 
-    def has_dispensable_layers(self, volume: Volume) -> bool:
-        """Return whether the newest data here has nothing but containers' layers, and those have no database."""
-
-    def mark_layers_outdated(self, volume: Volume) -> None:
-        """Make the containers of an open volume start on fresh layers."""
-
     def tidy(self, volume: Volume) -> None:
         """Delete incomplete snapshots, and set-aside data that has expired, unless that is all the data here."""
 

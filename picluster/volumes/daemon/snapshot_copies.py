@@ -29,7 +29,6 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender, read_confirmed_times
 from picluster.volumes.daemon.volume_lease import LeaseState
-from picluster.volumes.layers.older_copies import OlderLayerCopies
 from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
 from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_loss_within_keep, is_same_identity
 from picluster.volumes.rules.messages import (
@@ -68,7 +67,6 @@ class SnapshotCopies:
         self._last_changes = LastChanges(node)
         self._checks = CopyChecks(node, self._last_changes.settle)
         self._pause_notes = PauseNotes(node)
-        self._older_layers = OlderLayerCopies(node)
         self._spool_problems: dict[str, str] = {}
         self._space_failures: dict[str, SpaceFailures] = {}
         self._received_ns: dict[str, int] = {}
@@ -90,16 +88,7 @@ class SnapshotCopies:
             self._close_by_force(volume, earlier_sender)
         if not self.is_open(volume) and self._last_changes.may_exist(volume) and node.now_ns() < node.lease_ns(name):
             self._last_changes.fetch(volume, self._record.read(volume))  # without the lock, which receiving needs
-        try:
-            return self._open_own_copy(volume)
-        except DataElsewhereError as refusal:
-            if node.now_ns() >= node.lease_ns(name) or not self._older_layers.may_use(volume, refusal):
-                raise
-        with self._locks[name]:
-            self.accept(volume)
-            data_description = self._open_own_copy(volume)
-            node.files.mark_layers_outdated(volume)
-        return f"{data_description}, since it has only layers and their newest copy is out of reach"
+        return self._open_own_copy(volume)
 
     def _open_own_copy(self, volume: Volume) -> str:
         """Check and mount the copy as it is on this node, and start or resume its sender. Return a description of the turn
@@ -487,11 +476,7 @@ class SnapshotCopies:
         if not is_fresh and not self.is_open(volume):
             record = self._record.read(volume)
             self._last_changes.note_majority(volume)
-            try:
-                self._checks.check(volume, record, is_urgent=False)
-            except DataElsewhereError as refusal:
-                if not self._older_layers.may_use(volume, refusal):
-                    raise
+            self._checks.check(volume, record, is_urgent=False)
         return ""
 
     def _update_card_share(self, volume: Volume) -> None:
