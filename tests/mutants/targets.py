@@ -81,7 +81,7 @@ TARGETS = {
     "core/conditions": Target(
         "core/conditions",
         "core/conditions core/texts",
-        "monitoring/doctor lights sites/test_outages.py services/rehearsals/test_fresh_layers.py",
+        "monitoring/doctor lights sites/test_outages.py",
     ),
     "doctor": Target("monitoring/doctor", "monitoring/doctor", "monitoring/commands"),
     "failover": Target(
@@ -112,8 +112,8 @@ TARGETS = {
     ),
     "services/layers": Target(
         "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py "
-        "runtime/system/layers/renames.py provision/remote/edits/restored_layers.py volumes/layers/older_copies.py",
-        "services/layers runtime/test_renamed_layers.py volumes/daemon/test_older_layers.py",
+        "runtime/system/layers/renames.py provision/remote/edits/restored_layers.py",
+        "services/layers runtime/test_renamed_layers.py",
     ),
     "moves/plan": Target(
         "apps/mounts/plan.py apps/mounts/old_folders.py apps/mounts/regrouping.py apps/moves/proxy_decision.py "

@@ -57,7 +57,7 @@ COVERED = {
     "cluster/test_real_cuts": "lab/booted",
     "cluster/test_worst_days": "controller/recovery backup volumes",
     "layers/test_as_under_docker": "services/layers runtime services/updates apps/moves/layers",
-    "layers/test_broken_layers": "runtime services/rules services/daemon volumes/layers",
+    "layers/test_broken_layers": "runtime services/rules services/daemon services/volume_data",
     "layers/test_common_apps": "services/layers services/checks",
     "layers/test_crash_leftovers": "runtime services/rules services/rehearsals",
     "layers/test_docker_side": "apps/moves",

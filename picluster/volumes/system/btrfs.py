@@ -38,7 +38,6 @@ from picluster.core.system.files import sync_directory_entries
 from picluster.core.system.programs import run, space_of, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
-from picluster.volumes.layers.system.replicas import is_dispensable, mark_outdated
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE, name_kept_snapshot, parse_kept_snapshot
 from picluster.volumes.rules.lineage import Lineage, is_same_identity
 from picluster.volumes.rules.send_streams import count_changed_bytes
@@ -362,18 +361,6 @@ class VolumeFiles:
             self.close(volume)
             run("btrfs", "subvolume", "delete", str(top / "live"))
             (top / "turn").unlink(missing_ok=True)
-
-    def has_dispensable_layers(self, volume: Volume) -> bool:
-        """Return whether the newest data here has nothing but containers' layers, and those have no database."""
-        self.apply_spool(volume)
-        try:
-            return is_dispensable(find_newest_data(self._get_mount_point(volume), applies=False).folder)
-        except OSError as error:
-            raise VolumeError(f"its copy of {volume.name} cannot be searched for a database: {error}") from error
-
-    def mark_layers_outdated(self, volume: Volume) -> None:
-        """Make the containers of an open volume start on fresh layers."""
-        self._write_with_spare_space(volume, lambda: mark_outdated(self._get_mount_point(volume) / "live"))
 
     def tidy(self, volume: Volume) -> None:
         """Delete incomplete snapshots, and set-aside data that has expired, unless that is all the data here. What cannot be

@@ -29,7 +29,7 @@ from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.inventory.stored import load_installed, read_installed
 from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
-from picluster.services.layers.places import REPLACED_PREFIX
+from picluster.services.layers.places import is_replaced_by_update
 from picluster.services.updates.node_paths import PREPARED
 from picluster.services.updates.record import DataState, Phase, Side, TrialOptions, TrialResult, UpdateRecord, Verdict
 from picluster.services.updates.system.agent_calls import (
@@ -448,8 +448,9 @@ def _delete_replaced_layers(services: Iterable[Service]) -> None:
     for service in services:
         if service.layer:
             volume, files = service.locate_layer_files()
-            for layer in locate_in_volume(Path(volume.path), files).parents[1].glob(f"{REPLACED_PREFIX}*"):
-                shutil.rmtree(layer)
+            for layer in locate_in_volume(Path(volume.path), files).parents[1].glob("*"):
+                if is_replaced_by_update(layer.name):
+                    shutil.rmtree(layer)
 
 
 def _list_earlier_services(update: UpdateRecord, services: Sequence[Service]) -> list[Service]:
