@@ -1,4 +1,4 @@
-"""Apps whose layers keep them from starting come back after a power cut. Those that fail for another reason keep theirs."""
+"""After a power cut, an app comes back with all of its files, or it waits for its owner, and `ps` names the command."""
 
 import json
 import shlex
@@ -11,11 +11,13 @@ from tests.machines.support.image_server import PORT, serving
 from tests.machines.support.many_apps import registry
 
 SERVE = "echo $$ >>/starts; serve 8080; exec idle"
-LOCKS = f"test ! -e /server.pid || exit 1; touch /server.pid; {SERVE}"
+PID_FILE = f"test ! -e /server.pid || exit 1; echo 1 >/server.pid; {SERVE}"
+BUSY = "test ! -e /busy || {}; touch /busy; " + SERVE
 DATA = ["./data:/data"]
 APPS = {
-    "rails": {"rails": (LOCKS, DATA), "cache": ("exec idle", [])},
-    "ledger": {"ledger": (LOCKS, DATA)},
+    "rails": {"rails": (PID_FILE, DATA), "cache": ("exec idle", [])},
+    "ledger": {"ledger": (BUSY.format("exit 1"), DATA)},
+    "silent": {"silent": (BUSY.format("exec idle"), DATA)},
     "typo": {"typo": (f"test ! -e /data/typo || exit 1; {SERVE}", DATA)},
     "tunnel": {"tunnel": (f"(while sleep 3; do date >>/log/access; done) & {SERVE}", [])},
 }
@@ -42,7 +44,7 @@ def write_apps(stage, inventory, base):
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_a_broken_layer_keeps_no_app_down(stage):
+def test_only_the_owner_replaces_a_broken_layer(stage):
     owner, inventory, base = begin(stage)
     write_apps(stage, inventory, base)
 
@@ -52,8 +54,11 @@ def test_a_broken_layer_keeps_no_app_down(stage):
     def view(app):
         return next((service for service in read_json(stage, "ps") or () if service["service"] == app), {})
 
-    def await_reason(app, code):
-        stage.until(lambda: f'"{code}"' in json.dumps(view(app)), f"{app} reports {code}", 240.0)
+    def await_advice(app, command):
+        def is_named():
+            return command in " ".join(stage.picluster("ps", code=None).text.split())
+
+        stage.until(is_named, f"ps names {command}", 300.0)
         owner.asks(f"ps {app}")
 
     def list_aside():
@@ -64,36 +69,36 @@ def test_a_broken_layer_keeps_no_app_down(stage):
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)
         for app in APPS:
-            if view(app)["runs_on"] != ["pi1"]:  # a move stops it well, but leaves its pid file
-                shell(app, "rm -f /server.pid")
+            if view(app)["runs_on"] != ["pi1"]:  # a move stops it well, but leaves its files
+                shell(app, "rm -f /server.pid /busy")
                 owner.asks(f"move {app} --to pi1", 0)
             shell(app, "echo mine >/note; echo rows >/data/rows")
-        shell("ledger", "echo rows >/scratch/ledger.sqlite")
         shell("typo", "touch /data/typo")
         until_copied(stage, stage.pi("pi1"))
         stage.world.cut("pi1")
 
-        await_reason("ledger", "layer-suspected")
-        await_reason("rails", "fresh-layer")
-        assert shell("rails", "cat /data/rows; test ! -e /note") == ["rows"]
+        await_advice("ledger", "up --force-recreate ledger/ledger")
+        stage.until(lambda: view("rails").get("runs_on") == ["pi2"], "rails is back", 120.0)
+        assert shell("rails", "cat /note /data/rows") == ["mine", "rows"]
+        assert "'/server.pid'" in owner.asks("logs rails/rails")
         assert shell("tunnel", "cat /note") == ["mine"]
-        owner.types("up --force-recreate ledger/ledger", None)
-        assert shell("ledger", "cat /data/rows; test ! -e /note") == ["rows"]
-        assert "fresh-layer" not in json.dumps([view("ledger"), view("typo")])
+        await_advice("silent", "up --force-recreate silent/silent")
+        assert list_aside() == {}
+
+        owner.types("up --force-recreate ledger/ledger silent/silent", None)
+        for app in ("ledger", "silent"):
+            assert shell(app, "cat /data/rows; test ! -e /note") == ["rows"]
         stage.pi("pi2").run("rm", "/var/lib/picluster-volumes/typo/live/data/typo")
         owner.asks("restart typo", 0)
         assert shell("typo", "cat /note") == ["mine"]
-        assert list_aside().keys() == {"rails", "ledger"}
+        assert list_aside().keys() == {"ledger", "silent"}
 
-        stage.pi("pi2").run("rm", f"{list_aside()['rails']['place']}/files/server.pid")
-        owner.types(f"services kept --restore {list_aside()['rails']['id']}")
-        assert shell("rails", "cat /note /data/rows") == ["mine", "rows"]
-        assert "fresh-layer" not in json.dumps(view("rails"))
+        stage.pi("pi2").run("rm", f"{list_aside()['ledger']['place']}/files/busy")
+        owner.types(f"services kept --restore {list_aside()['ledger']['id']}")
+        assert shell("ledger", "cat /note /data/rows") == ["mine", "rows"]
 
         stage.world.cut("pi2")  # pi1 has missed what the tunnel has logged since
         stage.world.plug("pi1")
-        await_reason("tunnel", "fresh-layer")
-        assert view("rails")["runs_on"] == [], "an app with mounts waits for its data"
-        shell("tunnel", "test ! -e /note")
-        owner.asks(f"services kept --delete {list_aside()['tunnel']['id']} --yes", 0)
-        stage.until(lambda: "fresh-layer" not in json.dumps(view("tunnel")), "the notice ends", 30.0)
+        await_advice("tunnel", "services accept tunnel")
+        owner.asks("services accept tunnel --yes", 0)
+        assert shell("tunnel", "cat /note") == ["mine"]

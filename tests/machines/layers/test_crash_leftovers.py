@@ -1,4 +1,5 @@
-"""Apps refuse to start on what a crash has left. Where recreating helps under a real Docker, they come back on Pis too.
+"""Apps refuse to start on what a crash has left. Where recreating helps under a real Docker, they come back on Pis too:
+by themselves if the leftover names a dead process, and else by the command that `ps` names.
 
 Docker's power cut is a SIGKILL. SEED=123 repeats the moments of the cuts.
 """
@@ -28,10 +29,10 @@ PID_FILE = "[ ! -e /scratch/server.pid ] || exit 1; echo 1 >/scratch/server.pid"
 REINSTALLS = "while sleep 1; do touch /scratch/installing; sleep 2; rm /scratch/installing; done"
 HABITS = {
     "pid": PID_FILE,
-    "lock": "mkdir /run/app.lock || exit 1",
+    "lock": "[ ! -e /run/app.lock ] || exit 1; echo 1 >/run/app.lock",
+    "folder": "mkdir /run/app.lock || exit 1",
     "socket": "[ ! -S /tmp/app.sock ] || exit 1; busybox ln -s /tmp/app.sock /dev/log; busybox syslogd -O /dev/null",
     "installer": f"[ ! -e /scratch/installing ] || exit 1; ({REINSTALLS}) & :",
-    "database": f"{PID_FILE}; {{ printf 'SQLite format 3\\0'; head -c 8176 /dev/zero; }} >/scratch/notes.db",
 }
 RUN = "note=$$(cat /proc/sys/kernel/random/uuid); touch /scratch/note-$$note; echo $$note >>/files/notes"
 APP = '[apps.{0}]\ncompose = "{0}"\naddress = "10.77.0.{1}"\nnodes = ["pi1", "pi2"]\nkeep = "{2} s"\nrehearse = {3}\n'
@@ -102,17 +103,16 @@ def test_an_app_comes_back_wherever_recreating_helps_and_no_file_is_lost(stage):
         (stage.desk / app).mkdir()
         compose = format_compose(app, f"127.0.0.1:{PORT}/plain:1", restart="always", ports=["8080:80"])
         (stage.desk / app / "compose.yml").write_text(compose)
-        # A rehearsal would fail `up` for the database.
-        text += APP.format(app, number, KEEP_S, "false" if app == "database" else chance.choice(["true", "false"]))
+        text += APP.format(app, number, KEEP_S, chance.choice(["true", "false"]))
     inventory.write_text(text)
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)
         for _ in range(2):
-            holder = stage.settled("pid", "lock", "socket", "installer", nodes=PIS, most_s=300.0).services[0].runs_on[0]
+            holder = stage.settled(*HABITS, nodes=PIS, most_s=300.0).services[0].runs_on[0]
             notes = {app: read_notes(stage, app) for app in HABITS}
             time.sleep(3 * KEEP_S + chance.uniform(0, 6))
             stage.world.cut(holder)
-            assert await_return(stage, owner) <= {"database"}
+            assert await_return(stage, owner) - {"installer"} == {"folder"}
             survivor = stage.pi("pi2" if holder == "pi1" else "pi1")
             for app, earlier in notes.items():
                 assert read_notes(stage, app)[: len(earlier)] == earlier, f"the mount of {app}"

@@ -1,4 +1,4 @@
-"""Apps that refuse to start while their pid file exists. Their successor finds that out before a Pi dies."""
+"""Apps that refuse to start on what a power cut leaves. A rehearsal treats their layers as a takeover does."""
 
 from tests.machines.apps.test_rehearsed_takeovers import SERVER, add, starts
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
@@ -6,41 +6,36 @@ from tests.machines.reports import read_takeovers, until_copied
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import serving
 
-PID_FILE = "{ [ ! -e /run/server.pid ] || ! echo >>/log/refusals; } && echo 1 >/run/server.pid"
-DATABASE = 'printf "SQLite format 3\\0%4080s" >/scratch/notes.db'
-WAIT = 'trap "rm /run/server.pid; exit" TERM; sleep 9999 & wait'
+PID_FILE = "[ ! -e /run/server.pid ] && echo 1 >/run/server.pid"
+LOCK_FOLDER = "mkdir /run/busy"
+CRASHES = "httpd -p 8080 -h /log; until rm /tmp/crash 2>/dev/null; do sleep 0.5; done; exit 1"
 RAILS = 61
-
-
-def format_compose(first):
-    return SERVER.format(mounts="", first=first).replace("exec idle", WAIT) + "    stop_signal: SIGTERM\n"
+ALBUM = 63
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_a_takeover_starts_fresh_at_once_but_only_after_a_power_cut_and_without_a_database(stage):
-    owner, registry = add(stage, rails=format_compose(PID_FILE), diary=format_compose(f"{PID_FILE} && {DATABASE}"))
+def test_a_rehearsal_removes_what_a_takeover_would_and_replaces_no_layer(stage):
+    rails, diary, album = (SERVER.format(mounts="", first=first) for first in (PID_FILE, LOCK_FOLDER, "true"))
+    album = album.replace("httpd -p 8080 -h /log; exec idle", CRASHES)
+    owner, registry = add(stage, rails=rails, diary=diary, album=album)
 
-    def inside(line):
-        return stage.picluster("exec", "-T", "rails", "sh", "-c", line, most_s=120.0).text.strip()
+    def inside(app, line):
+        return owner.asks(f"exec -T {app} sh -c '{line}'", 0).split()
 
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        owner.asks("up --yes", 1)
-        rails, diary = map(read_takeovers(stage).get, ("rails", "diary"))
-        assert (rails["proof"], rails["fresh_layers"]) == ("tried", ["rails-server"])
-        assert (diary["proof"], diary["fresh_layers"], diary["successor"]) == ("failed", ["diary-server"], None)
-        table = owner.asks("ps")
-        assert "✓ rails " in table
-        assert diary["text"] in table
-        said = owner.asks("services rehearse diary", 1)
-        assert ("✓" in said, "/scratch/notes.db" in said) == (False, True)
+        owner.asks("up --yes", None)
+        takeovers = read_takeovers(stage)
+        assert takeovers["rails"]["proof"] == "tried"
+        assert takeovers["diary"]["proof"] != "tried"
         owner.asks("stop diary", 0)
 
-        inside("echo dear >/tmp/note")
-        holder = rails["successor"]
-        owner.asks(f"move rails --to {holder}", 0)
-        assert inside("cat /tmp/note") == "dear"
+        before = starts(stage, ALBUM)
+        inside("album", "echo 7 >/run/worker.pid; touch /tmp/crash")
+        stage.until(lambda: starts(stage, ALBUM) == before + 1, "the restart", 60.0)
+        assert inside("album", "cat /run/worker.pid") == ["7"], "it had answered"
 
-        owner.asks("services rehearse rails", 0)
+        inside("rails", "echo dear >/tmp/note")
+        holder = "pi1" if takeovers["rails"]["successor"] == "pi2" else "pi2"
         until_copied(stage, stage.pi(holder))
         stage.settled("rails-server", nodes=PIS, most_s=120.0)
         before = starts(stage, RAILS)
@@ -48,6 +43,4 @@ def test_a_takeover_starts_fresh_at_once_but_only_after_a_power_cut_and_without_
         stage.until(lambda: starts(stage, RAILS) == before + 1, "the takeover", 90.0)
         stage.world.plug(holder)
         stage.world.wait_for_ssh(holder)
-        assert inside("ls /log; ls /tmp") == "starts"
-        other = stage.pi("pi1" if holder == "pi2" else "pi2")
-        assert other.run("sh", "-c", "cat /srv/rails/_layers/rails-server/aside-*/files/tmp/note").strip() == "dear"
+        assert inside("rails", "cat /tmp/note") == ["dear"]

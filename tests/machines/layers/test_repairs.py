@@ -136,10 +136,7 @@ def repair_a_crashing_app(shop):
 
 
 def recreate_a_crashing_and_a_stopped_app(shop):
-    # With a database in the layer, the node does not try a fresh one by itself.
-    shop.shell(
-        r"echo bad >/etc/plugin; { busybox printf 'SQLite format 3\000'; head -c 4080 /dev/zero; } >/scratch/notes.db"
-    )
+    shop.shell("echo bad >/etc/plugin")
     with shop.stage.begun("restart", "shop/web") as restart:
         assert shop.stage.says(restart, "fatal: a bad plugin")
     shop.asks("up -d --force-recreate shop/web")
