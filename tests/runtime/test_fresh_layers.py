@@ -134,7 +134,7 @@ def test_a_program_that_is_missing_is_not_put_down_to_the_layer(app):
     app.run("echo mine >/note")
     with pytest.raises(AssertionError):
         app.run(":", options='"--entrypoint=/missing"')
-    assert (app.list_layers(), read_note(app, "app.layer")) == (["current"], ())
+    assert (app.list_layers(), read_note(app, "app.layer")) == (["current", "old"], ())
 
 
 def test_a_volume_that_cannot_hold_an_overlay_keeps_the_container_down(app):

@@ -4,12 +4,14 @@ import json
 import os
 import stat
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
 from picluster.core.model.service_notes import answer_mark_name
 from picluster.runtime.places import ANSWER_MARK
 from picluster.runtime.system.layers.leftovers import remove_leftovers
+from picluster.services.logs.program_log import extract_program_lines
 from picluster.services.system.answer_marks import mark_answered
 from tests.runtime import test_layers
 from tests.runtime.test_layers import app  # noqa: F401
@@ -70,6 +72,8 @@ def test_only_what_names_a_dead_process_goes_and_each_removal_is_logged(tmp_path
     lines = capfd.readouterr().out.splitlines()
     assert len(lines) == len(REMOVED)
     assert [path for path in REMOVED if not any(repr(path) in line for line in lines)] == []
+    journal = [f"1.5 picluster-runtime[7]: {line}" for line in ("no database", *lines)]
+    assert extract_program_lines(journal) == ["no database"], "they do not hide why it has exited"
 
 
 @pytest.mark.parametrize("link", ["_layers", "_layers/app", "_layers/app/current", "_layers/app/current/files", "run"])
@@ -112,13 +116,14 @@ class TestWithPodman:
         ],
     )
     def test_they_go_only_after_an_exit_without_an_answer(self, app, ending, answers, is_removed):
+        run = partial(app.run, mounts='"data/photos:/data"', options='"--rm=false"')
         script = app.podman.script
         (run_dir := script.root / "run/picluster").mkdir(parents=True, exist_ok=True)
         if answers == "in an earlier run":
             mark_answered(run_dir, "app")
         line = f"echo 1 >/server.pid; echo 1 >/data/mounted.pid; echo mine >/note; {ending.replace('stop', ':')}"
         with suppress(AssertionError):
-            app.run(line, mounts='"data/photos:/data"')
+            run(line)
         if answers == "in this run":
             mark_answered(run_dir, "app")
         if ending == "stop":
@@ -127,5 +132,5 @@ class TestWithPodman:
         settings = {"image": app.image, "podman": [], "preparations": preparations, "notes_end": True}
         said = app.podman.run(script.runtime, "clean-up", "app", content=json.dumps(settings).encode())
         assert ("/server.pid" in said) is is_removed
-        found = app.run("cat /note /data/mounted.pid; ls /server.pid 2>/dev/null || :", mounts='"data/photos:/data"')
+        found = run("cat /note /data/mounted.pid; ls /server.pid 2>/dev/null || :")
         assert found.split() == ["mine", "1", *["/server.pid"] * (not is_removed)]

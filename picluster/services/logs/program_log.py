@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from picluster.services.containers.image import advise_on_page_size
+from picluster.services.layers.places import REMOVAL
 from picluster.services.logs.remote.reader import NOISE
 
 SEARCHED_LINES = 10_000
@@ -37,7 +38,7 @@ def extract_program_lines(journal: Sequence[str], *, only_own: bool = False, mos
         else:
             is_manager = head.partition(" ")[2].partition("[")[0] in MANAGERS or bool(NOISE.fullmatch(text))
             is_manager = is_manager or (text == "Terminated" and any(name in head for name in STARTERS))
-            destination = manager_lines if is_manager else own_lines
+            destination = manager_lines if is_manager or text.endswith(REMOVAL) else own_lines
         if text.strip():
             destination.append("".join(letter for letter in text.rstrip() if letter.isprintable())[:300])
     return [

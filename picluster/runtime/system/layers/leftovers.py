@@ -14,6 +14,7 @@ from picluster.runtime.system.mounts.folders import find_folder
 from picluster.runtime.system.notes import say
 from picluster.runtime.system.programs import report_failure
 from picluster.services.containers.places import INSIDE
+from picluster.services.layers.places import REMOVAL
 
 
 def remove_leftovers(name: str, layers: str) -> None:
@@ -38,7 +39,7 @@ def _clean_folder(name: str, files: str, inner: str) -> list[str]:
                 subfolders.append(path)
             elif _is_leftover(entry, path):
                 os.unlink(entry.path)
-                say(f"{name} has exited before it answered, so the leftover {path!r} is removed from its layer")
+                say(f"{name} has exited before it answered, so the leftover {path!r}{REMOVAL}")
     return subfolders
 
 

@@ -8,7 +8,7 @@ from picluster.volumes.layers.places import BY_REPLICA, LAYER_FOLDERS, OUTDATED,
 
 
 def has_outdated_layer(data: Path) -> bool:
-    """Tell whether 0.9.0 has let the app go on without its newest files, and the owner has not deleted the older ones yet."""
+    """Tell whether 0.9.0 has let the app go on without its newest files, and the older ones are not deleted yet."""
     folders = (layer for container in _list_folders(data / LAYER_FOLDERS) for layer in _list_folders(container))
     links = (layer / name for layer in folders for name in (OUTDATED, REASON))
     return any(link.is_symlink() and link.readlink().name == BY_REPLICA for link in links)
