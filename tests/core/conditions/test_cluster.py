@@ -162,7 +162,10 @@ def test_an_app_is_down_once_with_the_cause_and_the_command_that_shows_more():
         "album",
         40,
     )
-    assert str(found) == "db failed on pi3: keeps crashing. See its log: picluster services logs db"
+    assert str(found) == (
+        "db failed on pi3: keeps crashing. If a leftover file is the cause, run picluster up --force-recreate album/db. "
+        "See its log: picluster services logs db"
+    )
 
 
 def test_a_node_that_has_missed_an_update_is_never_safe():
