@@ -137,7 +137,7 @@ SENTENCES = {
     Code.STOPPED_BY_HAND: "stopped by hand",
     Code.MAINTAINED: "stopped, and in maintenance",
     Code.KEEPS_CRASHING: "keeps crashing",
-    Code.LAYER_SUSPECTED: "its files outside its mounts {}",
+    Code.LAYER_SUSPECTED: "it cannot start, since its files outside its mounts {}",
     Code.RUNS_AGAIN: "it has just restarted",
     Code.NEEDED_SIGKILL: "its last stop needed SIGKILL",
     Code.PAUSED: "paused until its lease is renewed",
