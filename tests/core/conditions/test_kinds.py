@@ -244,5 +244,8 @@ def test_a_failure_is_found_by_the_name_of_the_app_or_of_a_part_and_names_the_pa
     database = once((FAILED, Code.KEEPS_CRASHING), name="db", app="pages")
     snapshot = cluster(once(STOPPED, app="pages"), database, once(name="other"))
     [found] = {find_failure_by_name(snapshot, name) for name in ("pages", "wiki", "db")}
-    assert str(found) == "db failed on pi1: keeps crashing. See its log: picluster services logs db"
+    assert str(found) == (
+        "db failed on pi1: keeps crashing. If a leftover file is the cause, run picluster up --force-recreate pages/db. "
+        "See its log: picluster services logs db"
+    )
     assert find_failure_by_name(snapshot, "other") is None
