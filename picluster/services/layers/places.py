@@ -16,10 +16,9 @@ picluster 0.9.0 replaced layers without the owner's asking, and may have left th
 `SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
 """
 
-from picluster.volumes.layers import places
-
-LAYER_FOLDERS = places.LAYER_FOLDERS
-LAYER_VOLUMES = places.LAYER_VOLUMES
+LAYER_FOLDERS = "_layers"
+LAYER_VOLUMES = "/var/lib/picluster-layers"
+"""The parent of the volumes of apps that mount no folder."""
 REPLACED_PREFIX = "old-"
 ASIDE_PREFIX = "aside-"
 ASIDE_TIME = "%Y-%m-%d-%H%M%S"

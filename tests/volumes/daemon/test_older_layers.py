@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.errors import DataElsewhereError
-from picluster.volumes.layers.places import LAYER_VOLUMES
+from picluster.services.layers.places import LAYER_VOLUMES
 from tests.volumes.daemon.house import DIARY, House, until
 
 

@@ -1,1 +1,0 @@
-"""What the replicator knows about the layers of containers. `picluster.services.layers.places` describes them."""
