@@ -19,14 +19,11 @@ from picluster.controller.cluster.installed_inventory import (
     find_installed_services_except,
     find_services_without_layers,
 )
-from picluster.controller.commands.generated_secrets import (
-    HAD_DATA,
-    record_that_cluster_had_data,
-    refuse_second_backup_password,
-)
+from picluster.controller.commands.generated_secrets import HAD_DATA, refuse_second_backup_password
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.backup_history import StoredHistory, record_history
 from picluster.controller.plan.commands.backup_offer import offer_backup
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
 from picluster.controller.plan.commands.local_copy import LocalFolder
@@ -320,9 +317,7 @@ class UpRun:
         report = self._apply(up, survey, awaited)
         if inventory.backup and self._images.notes != notes_before and "agent" in (survey.only or PARTS):
             report = _refresh_recovery_archive(self._create_provisioner(inventory, content), report)
-        has_data = inventory.backup and any(service.volumes for service in inventory.services)
-        if has_data and report.exit_code == 0:
-            record_that_cluster_had_data(self._session.path)
+        record_history(self._session, inventory, survey.facts)
         return report
 
     def apply_after_moves(self, new: Collection[str]) -> Report:
@@ -479,6 +474,7 @@ class UpRun:
             self._expects_data,
             folder,
             self._settings.is_recovery,
+            None if self._settings.is_recovery else StoredHistory(self._session, inventory, material.backup),
         )
         return ClusterProvisioner(
             inventory,

@@ -15,6 +15,7 @@ from typing import Protocol
 from picluster.agent.clients.agents import Agents, bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
+from picluster.controller.edits.empty_starts import BackupHistory, refuse_empty_start
 from picluster.controller.edits.findings import describe_stopped_services, join_unique_names
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation, Holdings, Journal, runners
@@ -93,6 +94,7 @@ class EditGuard:
     """Whether new cards are known to replace earlier ones."""
     folder: InventoryFolder | None = None
     is_recovery: bool = False
+    history: BackupHistory | None = None
     pause: Callable[[float], None] = time.sleep
     cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
     verdict: EditVerdict = field(default_factory=EditVerdict)
@@ -142,6 +144,7 @@ class EditGuard:
             copy,
             self.expects_data,
             self.is_recovery,
+            self.history is not None and self.history.is_first_setup,
         )
         self._planned = planned
         self._applied = {node: holdings.applied for node, holdings in holdings_by_node.items()}
@@ -166,6 +169,8 @@ class EditGuard:
             return False
         if any(is_edited(self.inventory, holdings) and holdings.inventory for holdings in situation.seen.values()):
             self._recheck_verdict(situation)  # a service may have moved while the user read the plan
+        if self.history:
+            refuse_empty_start(situation, self._planned, self.history)
         self._record_settings()
         for app in list_apps_to_await(situation):
             store_marks(

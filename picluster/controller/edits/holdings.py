@@ -184,6 +184,8 @@ class EditSituation:
     """Whether new cards are known to replace earlier ones."""
     is_recovery: bool = False
     """Whether `recover` has already chosen each service's data."""
+    is_first_setup: bool = False
+    """Whether the secrets show that the cluster is still being set up for the first time."""
 
     def find_app_marks(self) -> dict[str, AppMark]:
         """Return the latest mark of each app on the nodes' cards, which says whether the Pis or Docker have the app."""
