@@ -143,6 +143,10 @@ class NoRepositoryError(BackupError):
     """There is no repository for backups yet at this place."""
 
 
+class WrongPasswordError(BackupError):
+    """There is a repository at this place, and the password does not open it."""
+
+
 class DamagedRepositoryError(BackupError):
     """Files of the repository are missing or changed. `files` are the IDs that restic names."""
 

@@ -14,7 +14,7 @@ from picluster.backup.places import ACCOUNT, CACHE, KEY, KNOWN_HOSTS, REPOSITORY
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import Backup
 from picluster.core.model.inventory import Inventory
-from picluster.errors import BackupError, DamagedRepositoryError, NoRepositoryError, RepositoryBusyError
+from picluster.errors import BackupError, DamagedRepositoryError, NoRepositoryError, RepositoryBusyError, WrongPasswordError
 
 TAG = "picluster"
 """The tag of all versions that picluster makes, since others may use the same repository."""
@@ -51,7 +51,7 @@ ERRORS = (
     ("repository is already locked", RepositoryBusyError, "another node is using {place}", "Try again in a few minutes"),
     (
         "wrong password",
-        BackupError,
+        WrongPasswordError,
         "the repository at {place} was created with a different password",
         "Put that password in backup/password in the secrets folder and run picluster up, or set another destination",
     ),

@@ -4,6 +4,7 @@ password       two passwords in a line. The first encrypts the backups, and node
                cluster's secrets, which are backed up too and which no node can read
 key, key.pub   the key pair by which nodes log in where the backups are
 environment    optional: credentials for a repository elsewhere, a line NAME=value each
+first-setup    made with the password of a new cluster, and deleted once that is set up
 """
 
 from __future__ import annotations
@@ -31,8 +32,11 @@ from picluster.services.install.seed_archives import NOT_BROUGHT, NOT_BROUGHT_TE
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
+FIRST_SETUP = "first-setup"
+SIGNS_OF_USE = ("had-data", "applied.json")
+"""Files among the secrets which show that nodes have been set up."""
 NOT_COPIED = frozenset(
-    {"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", "had-data", "applied.json"}
+    {"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", FIRST_SETUP, *SIGNS_OF_USE}
 )
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
@@ -84,6 +88,7 @@ def prepare_backup_material(
             cluster=encrypted_archive,
             host_keys=lambda node: read_host_keys(secrets, node),
             paper_key=derive_paper_key(" ".join(password_words))[1],
+            is_first_setup=(directory / FIRST_SETUP).exists(),
         )
     except OSError as error:
         raise PiclusterError(f"{error.filename or directory} cannot be read or written: {error.strerror}") from error
@@ -96,6 +101,8 @@ def _create_missing_secrets(directory: Path, cluster: str, makers: SecretMakers)
     """
     directory.mkdir(mode=PRIVATE_DIRECTORY, exist_ok=True)
     if not (directory / "password").exists():
+        if not any(file.exists() for file in (directory / FIRST_SETUP, *map(directory.with_name, SIGNS_OF_USE))):
+            makers.create_file(directory / FIRST_SETUP, "This cluster is being set up, and has no backups yet.\n", PRIVATE)
         makers.create_file(directory / "password", f"{makers.password()} {makers.password()}\n", PRIVATE)
     if not (directory / "key").exists():
         public_path = Path(f"{directory / 'key'}.pub")

@@ -67,6 +67,8 @@ class BackupMaterial:
     may have been a moment ago."""
     paper_key: str = ""
     """The public key by which a new controller reads `cluster` from the node with the repository."""
+    is_first_setup: bool = False
+    """Whether the password is that of a cluster which is still being set up, and so has no backups."""
 
 
 @frozen_dataclass

@@ -54,9 +54,10 @@ class TodaysVerbs(Verbs):
         return DataStamps(pi.node, lambda volume: pi.holding(volume).lineage.identity, CopiedAtOnce(pi.at(PLACE)))
 
     def up(self, *arguments, **more):
-        """The owner uses a computer without the marker of data, except if no card with a record of any is left."""
+        """If no card with a record is left, the owner uses a computer with the marker of data, or one without, by turns."""
         is_all_new = all(pi.is_dead or not pi.at(RECORDS).exists() for pi in self.home.pis.values())
-        is_done = super().up(*arguments, **{"expects_data": self._has_marker and is_all_new, **more})
+        has_marker = self._has_marker and is_all_new and len(self.home.versions) % 2 == 0
+        is_done = super().up(*arguments, **{"expects_data": has_marker, **more})
         self._has_marker |= is_done
         return is_done
 

@@ -13,7 +13,7 @@ from picluster.controller.edits.holdings import read_holdings, runners
 from picluster.controller.plan import up
 from picluster.controller.plan.report import Report
 from picluster.core.model.serialization import to_plain
-from picluster.errors import PiclusterError, ProvisionError, VolumeError
+from picluster.errors import BackupError, PiclusterError, ProvisionError, VolumeError
 from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage
@@ -81,6 +81,21 @@ class Updates(Rollout):
         return to_plain(TrialResult(Verdict.PROVEN))
 
 
+class History:
+    """The NAS, as `up` asks it. The owner's computer has no marker of data."""
+
+    def __init__(self, home):
+        self.home, self.is_first_setup = home, not home.oracle.number
+
+    def has_versions(self, _place, _nodes):
+        if not self.home.has_nas:
+            raise BackupError("the NAS does not answer")
+        return bool(self.home.versions)
+
+    def record_data(self):
+        pass
+
+
 class Verbs:
     """`say` gets each line that is printed."""
 
@@ -98,6 +113,7 @@ class Verbs:
         home, self.meanings, self.failed, self.updated, ready = self.home, [], [], [], []
         reached = [name for name in limit if home.pis[name].is_on]
         problems = {name: "no answer" if name not in reached else "too full" * home.pis[name].is_full for name in limit}
+        more = {"history": History(home), **more}
         with self.pool() as pool:
             guard = EditGuard(inventory, text, pool, "me", pause=lambda _s: None, cluster=lambda *_: agents_of(home), **more)
             try:

@@ -128,8 +128,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
         raise BackupError("the inventory has no [backup] section; docs/guides/backup.md shows how to add one")
     if also and not backup.also:
         raise BackupError("the inventory has no second repository. Add `also` to [backup], then run picluster up")
-    # A URL among the credentials stands for the first server, whose password may not be in the inventory.
-    has_url = not (backup.node or backup.path) or not backup.also or backup.also.startswith("/")
+    own_url = backup.first_server == (backup.also if also else backup.to)
     backup, suffix = (replace(backup, to=backup.also), ALSO_SUFFIX) if also else (backup, "")
     records = Records()
     progress = ProgressPrinter()
@@ -137,7 +136,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
     paths = [volume.path for volume in volumes if place.node.name in volume.nodes]
     data = ServiceData(paths=paths, emit=print_notice)
     stamps = DataStamps(Node(), read_volume_identity)
-    find_repository = partial(find_reachable_repository, place, backup, own_url=has_url != also)
+    find_repository = partial(find_reachable_repository, place, backup, own_url=own_url)
     dependencies = JobDependencies(
         place.node.name,
         place.inventory.cluster,

@@ -17,8 +17,8 @@ from picluster.volumes.install.replicator import copied_volumes
 
 ASK_S = 60.0
 HAD_DATA = "had-data"
-"""The file in the folder of secrets which records that the cluster has had data. Nothing else shows that if all cards are
-new."""
+"""The file in the folder of secrets which records that the cluster has had data. If all cards are new, only the backups
+show that otherwise."""
 
 
 def record_that_cluster_had_data(path: Path) -> None:

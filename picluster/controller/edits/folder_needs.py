@@ -70,7 +70,7 @@ class FolderNeeds:
 
     def may_be_in_backups(self, volume: Volume) -> bool:
         """Return whether a surviving backup may have earlier data of the volume, even if no node knows of such data."""
-        has_had_data = self.expects_data or any(map(_knows_of_data, self.seen.values()))
+        has_had_data = self.expects_data or any(map(knows_of_data, self.seen.values()))
         return has_had_data and self.has_surviving_repository(volume)
 
     def has_surviving_repository(self, volume: Volume) -> bool:
@@ -176,11 +176,12 @@ class FolderNeeds:
         return [service for service in self.inventory.services if volume in service.volumes]
 
 
-def _knows_of_data(holdings: Holdings) -> bool:
+def knows_of_data(holdings: Holdings) -> bool:
     """Return whether the node has a replica, a record or a note which shows that the cluster has had data."""
     needs = (need for by_path in (holdings.needs or {}, *holdings.others_needs.values()) for need in by_path.values())
-    return (
-        bool(holdings.copies or holdings.awaited)
-        or any(record.had_data for record in holdings.records.values())
-        or any(not need.is_guess for need in needs)
-    )
+    return has_replicated_data(holdings) or any(not need.is_guess for need in needs)
+
+
+def has_replicated_data(holdings: Holdings) -> bool:
+    """Return whether the node has a replica or a record of data, or awaits a recovery."""
+    return bool(holdings.copies or holdings.awaited) or any(record.had_data for record in holdings.records.values())

@@ -15,7 +15,8 @@ from contextlib import suppress
 from picluster.controller.cluster.installed_inventory import collect_undone_sections
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation, Holdings, collect_used_volumes
-from picluster.controller.edits.new_volumes import describe_waiting_apps, is_known_as_unused, list_volumes_to_note
+from picluster.controller.edits.lost_majority import list_lost_volumes
+from picluster.controller.edits.new_volumes import describe_waiting_apps, list_volumes_to_note
 from picluster.controller.edits.renames import match_edited_services
 from picluster.controller.edits.requests import NoteNeeds, NoteNewVolumes, NoteUndoneUpdates
 from picluster.controller.edits.verdict import is_edited
@@ -191,7 +192,7 @@ class NodeNotes:
             service
             for service in self.now.asked.services
             if service.run is RunMode.ONCE and self._list_nodes_with_new_cards()
-            if service.name in awaited or self._may_have_lost_data(service)
+            if service.name in awaited or list_lost_volumes(self.now, service)
         ]
 
     def _list_services_to_hold_on(self, node: str) -> list[Service]:
@@ -199,24 +200,7 @@ class NodeNotes:
         if node in self.planned:
             return [*self._list_services_to_hold(), *self._list_renamed_held_services(node)]
         is_set_up = self.now.seen[node].inventory is not None
-        return [service for service in self._list_services_to_hold() if is_set_up and self._may_have_lost_data(service)]
-
-    def _may_have_lost_data(self, service: Service) -> bool:
-        """Return whether one of the service's existing copied volumes may have had data of which only the backups know.
-
-        The voters may have got their new cards one after the other, while it did not run.
-        """
-        situation = self.now
-        needs = self._make_folder_needs(situation.seen)
-        is_editing = any(holdings.journal for holdings in situation.seen.values())
-        return not is_editing and any(
-            volume.is_copied
-            and not is_known_as_unused(situation, volume.name)
-            and all(volume.name in collect_used_volumes(inventory) for _, inventory in situation.list_inventories())
-            and not situation.latest_record(volume.name).had_data
-            and needs.may_be_in_backups(volume)
-            for volume in service.volumes
-        )
+        return [service for service in self._list_services_to_hold() if is_set_up and list_lost_volumes(self.now, service)]
 
     def _list_renamed_held_services(self, node: str) -> list[Service]:
         """Return the renamed services that the node holds back under their old names. A new name must not end a hold."""

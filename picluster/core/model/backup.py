@@ -56,6 +56,11 @@ class Backup:
         return (self.to, self.also) if self.also else (self.to,)
 
     @property
+    def first_server(self) -> str:
+        """The destination that a URL among the credentials stands for, since its password may not be in the inventory."""
+        return next((place for place in self.places if ":" in place and not place.startswith("/")), self.to)
+
+    @property
     def node(self) -> str:
         """The node that has the repository, or "" if the destination is a path or a remote repository."""
         return "" if "/" in self.to or ":" in self.to else self.to

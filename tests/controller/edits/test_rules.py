@@ -211,6 +211,10 @@ REFUSED = {
         "the survivor is on": (NewCards("pi2", "pi3"), "newer than its replica on pi1. To set up the new cards, run"),
         "the survivor is off": (NewCards("pi2", "pi3").given(off=["pi1"]), "only pi1, which did not answer, can tell"),
         "the last old voter is off": (NewCards("pi1", "pi2").given(off=["pi3"]), "only pi3, which did not answer"),
+        "a Pi that is off gets no hold": (
+            NewCards("pi3").given(off=["pi1"], pi2={"records": {}, "awaited": ("app",)}),
+            "pi1 might start it empty",
+        ),
     },
     RefusalCode.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Change [volumes.data] back to what it was"),
