@@ -38,6 +38,9 @@ from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionE
 
 PAUSE_S = 10
 """The longest time for which a backup pauses a service. Health checks tolerate more."""
+LONG_ATTEMPT_S = 300
+RETRY_S = 7 * 86_400
+"""A backup that ran out of room after a long attempt is tried weekly. Every night, it would wear the card out."""
 
 
 @frozen_dataclass
@@ -73,7 +76,7 @@ class BackupJob:
         """The repository as the inventory names it: a node, a directory or a URL."""
         return self._backup.to
 
-    def back_up(self, service: Service, *, everything: bool = False) -> BackupResult:
+    def back_up(self, service: Service, *, everything: bool = False, nightly: bool = False) -> BackupResult:
         """Make a version of the service's data, and store the outcome in the records of all services of its group.
 
         The next call for each other service of that group only returns this outcome. A full repository gets its expired
@@ -84,6 +87,10 @@ class BackupJob:
             return replace(group_result, service=service.name, stored_bytes=0)
         dependencies = self._dependencies
         began_s = self._dependencies.now_s()
+        last_record = dependencies.read_record(service.name)
+        if nightly and last_record.failed_s <= began_s < last_record.retry_s:
+            return BackupResult(service.name, 0.0, failure=last_record.failure)
+        retry_s = 0.0
         try:
             with dependencies.data.lock_volumes(service):
                 dependencies.data.check_present(service, dependencies.read_record(service.name).mounts)
@@ -92,8 +99,12 @@ class BackupJob:
                 result = self._store_or_make_room(service, *(["--force"] if everything else []))
         except BackupError as error:
             result = BackupResult(service.name, dependencies.now_s() - began_s, failure=str(error))
+            if isinstance(error, RepositoryFullError) and result.took_s > LONG_ATTEMPT_S:
+                retry_s = began_s + RETRY_S
         for part in dependencies.parts(service):
-            record = replace(dependencies.read_record(part.name), failed_s=dependencies.now_s(), failure=result.failure)
+            record = replace(
+                dependencies.read_record(part.name), failed_s=dependencies.now_s(), failure=result.failure, retry_s=retry_s
+            )
             if not result.failure:
                 record = replace(
                     record,

@@ -99,6 +99,8 @@ class Repository:
     """The repository's name in messages, such as `pi3` or `/mnt/usb`."""
     environment: Mapping[str, str] = field(repr=False)
     options: tuple[str, ...] = ()
+    data_paths: tuple[str, ...] = ()
+    """Where this node has volumes and images, which a repository at a path may share a disk with."""
 
 
 def build_repository(

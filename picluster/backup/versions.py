@@ -115,6 +115,8 @@ class Record:
     """The reasons why the last version may lack data."""
     mounts: tuple[str, ...] = ()
     """Where the file systems of its uncopied volumes were mounted at the last backup."""
+    retry_s: float = 0.0
+    """Nightly runs leave the service out until then, since its last backup wrote much and did not fit."""
 
 
 ALSO_SUFFIX = "+also"

@@ -3,12 +3,18 @@
 import os
 import shutil
 import subprocess
+from dataclasses import replace
+from itertools import count
 
 import pytest
 
 from picluster.backup.job import BackupJob
+from picluster.backup.repository import Repository
+from picluster.backup.system.repository_space import compute_reserve
 from picluster.backup.versions import TAG
 from picluster.core.model.backup import Backup
+from picluster.volumes.rules.space_ranks import Rank
+from picluster.volumes.space.system.image import compute_withheld_bytes, measure_room
 from tests.backup.test_job import Desk
 from tests.loops import small_file_system
 from tests.support.restic_keys import make_repository
@@ -51,6 +57,44 @@ def test_a_backup_that_does_not_fit_ends_and_gives_its_space_back(desk, card):
     assert "is too full for this backup" in failure
     assert shutil.disk_usage(card).free > 254 * MB
     assert desk.job.back_up(desk.service).failure == ""
+
+
+def share_the_card(desk, card):
+    (card / "volumes").mkdir()
+    place = str(card / "repository")
+    repository = Repository(place, {"RESTIC_REPOSITORY": place}, data_paths=("/missing", str(card / "volumes")))
+    desk.job._dependencies.restic._find_repository = lambda: repository
+
+
+def test_a_backup_fails_before_a_replica_stops_growing(desk, card):
+    share_the_card(desk, card)
+    leave_free(card, compute_reserve(shutil.disk_usage(card).total, is_shared=True) + 5 * MB)
+    (desk.data / "film").write_bytes(os.urandom(300 * MB))
+    assert "is too full for this backup" in desk.job.back_up(desk.service).failure
+    assert desk.records["home"].failure, "status and the notifier report it"
+    assert measure_room(card) - compute_withheld_bytes(Rank.CURRENT_COPY) > 500 * MB
+
+
+def test_a_restore_does_not_wait_for_the_room_of_apps(desk, card):
+    share_the_card(desk, card)
+    leave_free(card, 1_000 * MB)
+    (desk.data / "note").write_text("note")
+    assert "is too full" in desk.job.back_up(desk.service).failure
+    assert desk.job.back_up_before_restore(desk.service) == ""
+
+
+def test_a_long_attempt_that_did_not_fit_is_repeated_weekly_or_by_hand(desk, card):
+    days = [0]
+    clock = (600.0 * tick + 86_400 * days[0] + 1e9 for tick in count())
+    job = BackupJob(replace(desk.job._dependencies, now_s=lambda: next(clock)), Backup("pi3"))
+    (desk.data / "note").write_text("note")
+    for day, nightly in ((8, True), (9, False)):
+        leave_free(card, 249 * MB)
+        assert "is too full" in job.back_up(desk.service, nightly=True).failure
+        (card / "filler").unlink()
+        assert "is too full" in job.back_up(desk.service, nightly=True).failure
+        days[0] = day
+        assert job.back_up(desk.service, nightly=nightly).failure == ""
 
 
 def test_old_versions_give_way_when_the_owner_wants_fewer(desk, card):

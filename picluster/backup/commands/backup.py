@@ -127,7 +127,7 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
                 print_notice(str(error))
         for service in node.list_local_services(service_names):
             print_progress(f"{service.app_name}: starting the backup")
-            results.append(node.job.back_up(service))
+            results.append(node.job.back_up(service, nightly=nightly))
         place_field = {"place": node.job.place} if node.backup.also else {}
         json_results += [
             {**json_data, **place_field} for result in results if isinstance(json_data := to_plain(result), dict)

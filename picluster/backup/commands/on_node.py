@@ -39,9 +39,11 @@ from picluster.errors import BackupError
 from picluster.inventory.groups import group_of
 from picluster.provision.remote.node import Node
 from picluster.services.system.stored_images import find_paths_without_volume
+from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.system.service_leases import lease_end_ns
 
 PROGRESS_PERIOD_S = 2.0
+CONTAINERS = "/var/lib/containers"
 
 
 @frozen_dataclass
@@ -208,9 +210,13 @@ def find_reachable_repository(place: NodeSettings, backup: Backup, *, own_url: b
     """
     if backup.path:
         require_backup_disk(backup.path)
-    return build_repository(
+    repository = build_repository(
         backup, place.inventory, partial(find_node_address, place), read_repository_credentials(), own_url=own_url
     )
+    volumes = {
+        volume for service in place.inventory.services for volume in service.volumes if place.node.name in volume.nodes
+    }
+    return replace(repository, data_paths=(COPIES, CONTAINERS, *(volume.path for volume in volumes)))
 
 
 class ProgressPrinter:

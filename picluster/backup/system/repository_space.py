@@ -1,4 +1,4 @@
-"""Keeps a backup from filling the card or disk that has its repository.
+"""Keeps a backup from taking the room of apps and replicas, or filling the disk that has its repository.
 
 Nobody knows in advance what a backup will add, so the free space is watched while it runs: more often, the less is left.
 """
@@ -8,43 +8,49 @@ from __future__ import annotations
 import re
 import shutil
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.backup.places import ACCOUNT, REPOSITORY
 from picluster.backup.repository import ANSWER_S, Repository
+from picluster.core.model.volume_space import APP_RESERVE_BYTES, CARD_RESERVE_BYTES
 from picluster.core.portable.processes import capture
 from picluster.errors import RepositoryFullError
 
 RESERVE_SHARE = 0.025
 MOST_RESERVE_BYTES = 250_000_000
-"""This is less than what volumes leave free, so that a volume which has grown to its end does not end all backups."""
+"""What stays free on a disk that has nothing but backups."""
+GROWTH_SHARE = 0.05
+MOST_GROWTH_BYTES = 2_000_000_000
+"""On a card, this stays free beyond the point at which replicas stop growing, so that backups fail first."""
+LARGEST_RESERVE_SHARE = 1 / 3
 FASTEST_BYTES_PER_S = 120_000_000
 """The highest rate at which a backup is assumed to write, that of a gigabit link."""
 SHORTEST_PAUSE_S = 0.2
 UNKNOWN_PAUSE_S = 10.0
 
 
-def measure_local_room(path: str) -> int | None:
+def measure_local_room(path: str, *, is_shared: bool = True) -> int | None:
     """Return the free bytes at a path beyond the reserve, which may be negative; or None if they are not known."""
     with suppress(OSError):
         space = shutil.disk_usage(path)
-        return _subtract_reserve(space.total, space.free)
+        return space.free - compute_reserve(space.total, is_shared=is_shared)
     return None
 
 
-def measure_room(repository: Repository) -> int | None:
+def measure_room(repository: Repository, *, is_urgent: bool = False) -> int | None:
     """Return the free bytes beyond the reserve for a repository on a node or at a path.
 
-    Returns None if they are not known, as for other servers, which look after their own space.
+    Returns None if they are not known, as for other servers, which look after their own space. An urgent
+    backup leaves only the small reserve.
     """
     place = repository.environment["RESTIC_REPOSITORY"]
     if place.startswith("/"):
-        return measure_local_room(place)
+        return measure_local_room(place, is_shared=not is_urgent and _shares_file_system(place, repository.data_paths))
     table = _run_sftp(repository, f"df {REPOSITORY}") if place.startswith(f"sftp:{ACCOUNT}@") else ""
     row = re.search(r"^ *(\d+) +\d+ +(\d+) ", table, re.MULTILINE)
-    return _subtract_reserve(1024 * int(row[1]), 1024 * int(row[2])) if row else None
+    return 1024 * int(row[2]) - compute_reserve(1024 * int(row[1]), is_shared=not is_urgent) if row else None
 
 
 def delete_partial_packs(repository: Repository) -> None:
@@ -73,17 +79,29 @@ def _run_sftp(repository: Repository, line: str) -> str:
     return ""
 
 
-def _subtract_reserve(total_bytes: int, free_bytes: int) -> int:
-    """The result is negative if less is free than backups must leave on a disk of this size."""
-    return free_bytes - min(MOST_RESERVE_BYTES, int(total_bytes * RESERVE_SHARE))
+def compute_reserve(total_bytes: int, *, is_shared: bool) -> int:
+    """Return what backups leave free on a file system of this size. `is_shared` means that apps or replicas may use it."""
+    if not is_shared:
+        return min(MOST_RESERVE_BYTES, int(total_bytes * RESERVE_SHARE))
+    growth_bytes = min(MOST_GROWTH_BYTES, int(total_bytes * GROWTH_SHARE))
+    return min(CARD_RESERVE_BYTES + APP_RESERVE_BYTES + growth_bytes, int(total_bytes * LARGEST_RESERVE_SHARE))
+
+
+def _shares_file_system(place: str, paths: Iterable[str]) -> bool:
+    for path in paths:
+        with suppress(OSError):  # a volume that has no folder yet
+            if Path(path).stat().st_dev == Path(place).stat().st_dev:
+                return True
+    return False
 
 
 class SpaceGuard:
     """Watches the free space of the repository during one run of `restic backup`."""
 
-    def __init__(self, repository: Repository) -> None:
+    def __init__(self, repository: Repository, *, is_urgent: bool = False) -> None:
         self._repository = repository
-        self._room_bytes = measure_room(repository)
+        self._is_urgent = is_urgent
+        self._room_bytes = measure_room(repository, is_urgent=is_urgent)
 
     @property
     def is_full(self) -> bool:
@@ -94,8 +112,9 @@ class SpaceGuard:
         """Raise RepositoryFullError if the last measurement found less free space than the reserve."""
         if self.is_full:
             raise RepositoryFullError(
-                f"{self._repository.place} is too full for this backup. Free space there (picluster doctor), or keep fewer "
-                "versions ([backup] days, weeks, months); then run picluster backup"
+                f"{self._repository.place} is too full for this backup. Free space there (picluster doctor), or edit "
+                "[backup]: a larger place in `to`, fewer `days`, `weeks` or `months`, or the app in `without`. Then run "
+                "picluster up and picluster backup"
             )
 
     @contextmanager
@@ -115,5 +134,5 @@ class SpaceGuard:
             pause_s = UNKNOWN_PAUSE_S if self._room_bytes is None else self._room_bytes / FASTEST_BYTES_PER_S
             if ended.wait(max(SHORTEST_PAUSE_S, pause_s)):
                 return
-            self._room_bytes = measure_room(self._repository)
+            self._room_bytes = measure_room(self._repository, is_urgent=self._is_urgent)
         interrupt()

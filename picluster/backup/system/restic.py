@@ -24,6 +24,7 @@ from picluster.backup.places import CACHE, PASSWORD
 from picluster.backup.repository import ANSWER_S, SFTP, Repository, explain_restic_error
 from picluster.backup.system import durable_sftp, sparse_files
 from picluster.backup.system.repository_space import SpaceGuard, delete_partial_packs, measure_local_room
+from picluster.backup.versions import BEFORE_RESTORE
 from picluster.core.portable.processes import Process, capture, start, wait_for_exit
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
 
@@ -254,9 +255,7 @@ class Restic:
         """
         repository = self._find_repository()
         # A backup with a time limit has paused its service, and adds only the last changes.
-        guard = SpaceGuard(repository) if arguments[0] == "backup" and not most_s else None
-        if guard:
-            guard.raise_if_full()
+        guard = _guard_space(repository, arguments) if arguments[0] == "backup" and not most_s else None
         only_reads = arguments[0] in READ_ONLY_COMMANDS
         options = [*repository.options, "--no-lock"] if only_reads else [*map(_sync_uploads, repository.options)]
         command = ["restic", "--json", *options, self._choose_cache_option(), *arguments]
@@ -303,8 +302,8 @@ class Restic:
             raise explain_restic_error(error_output, repository.place)
 
     def _choose_cache_option(self) -> str:
-        """Return `--no-cache` if the card is full, else `--cleanup-cache`, which deletes caches that were unused for 30
-        days."""
+        """Return `--no-cache` if apps need the card's room, else `--cleanup-cache`, which deletes caches that were unused
+        for 30 days."""
         room_bytes = measure_local_room(self._environment["RESTIC_CACHE_DIR"]) or 0
         return "--no-cache" if room_bytes < 0 else "--cleanup-cache"
 
@@ -332,6 +331,13 @@ def _sync_uploads(option: str) -> str:
     name, _, command = option.partition("=")
     relay = shlex.join((sys.executable, "-P", "-B", "-m", durable_sftp.__name__))
     return f"{name}={relay} {command}" if name == "sftp.command" else option
+
+
+def _guard_space(repository: Repository, arguments: Sequence[str]) -> SpaceGuard:
+    """Raises RepositoryFullError if there is no room to begin with. A backup is urgent if a restore waits for it."""
+    guard = SpaceGuard(repository, is_urgent=f"--tag={BEFORE_RESTORE}" in arguments)
+    guard.raise_if_full()
+    return guard
 
 
 def _stop_process(process: Process) -> None:
