@@ -164,7 +164,7 @@ class _InventoryEdit:
 
     def remove_node(self, name: str) -> None:
         """Remove a node's section, candidacies and priorities. Raises InventoryError if it is unknown or has the data
-        of an app or a volume."""
+        of an app or a volume, or the backups."""
         if self.inventory.node(name) is None:
             raise self._build_error(("nodes",), f"there is no node {name}", suggest_option(name, self.inventory.node_names))
         self._editor.remove_path(("nodes", name))
@@ -175,6 +175,9 @@ class _InventoryEdit:
                 if name in section.get("nodes", ()):
                     fix = "List another node there and run `picluster up` first"
                     raise self._build_error((table, key, "nodes"), f"{name} stores the data of {key}", fix)
+        if self.inventory.backup and self.inventory.backup.node == name:
+            fix = "Set another node there, and run `picluster up` and `picluster backup` first"
+            raise self._build_error(("backup", "to"), f"{name} stores the backups", fix)
         for address, section in self._expected_content.get("addresses", {}).items():
             path = ("addresses", address)
             if name in section.get("candidates", ()):
