@@ -48,6 +48,7 @@ COVERED = {
     "cluster/test_growth": "controller/cluster controller/commands provision/firewall",
     "cluster/test_history": "monitoring/history",
     "cluster/test_memory": "services/system services/rules",
+    "cluster/test_new_cards": "controller/edits controller/plan backup",
     "cluster/test_notifications": "notifications core/conditions",
     "cluster/test_planned_work": "services/install agent/hosting power",
     "cluster/test_real_ntfy": "notifications/system",

@@ -32,6 +32,7 @@ from picluster.provision.versions import Version, stamp_name
 from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.service_options import OptionalServiceArgument
 from picluster.services.commands.start_stop import require_services
+from picluster.volumes.commands.newest_backup import describe_newest_backup
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.kept_requests import (
     DeleteKeptData,
@@ -199,7 +200,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     question = (
         f"Permanently delete this data of {piece.volume} on {piece.node}: {_describe_piece(piece, time.time())}?{warning}"
     )
-    if not ask_owner(question):
+    if not ask_owner(f"{describe_newest_backup(session.pool, session.inventory, piece.volume)} {question}"):
         return 0
     is_backup = piece.kind == "before-restore"
     request = (

@@ -33,6 +33,7 @@ from picluster.services.layers.requests import (
 )
 from picluster.services.orders.control import get_service_view
 from picluster.services.volume_data.incoming_data import CloseVolume, OpenVolume
+from picluster.volumes.commands.newest_backup import describe_newest_backup
 
 FREEING_S = 60.0
 
@@ -95,8 +96,9 @@ class _Recreator:
             "free. Permanently delete the layer, instead of setting it aside?"
         )
         is_offered = size.is_large and self._order.may_ask and not self._order.deletes
+        backup = describe_newest_backup(self._session.pool, self._session.inventory, service.name) if is_offered else ""
         self._session.watcher.clear_display()
-        self._deletes[service.name] = is_offered and ask_yes_or_no(question)
+        self._deletes[service.name] = is_offered and ask_yes_or_no(f"{backup} {question}")
 
     def describe_plan(self, service: Service) -> str:
         if service.layer is None:
