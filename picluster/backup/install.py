@@ -74,8 +74,11 @@ def list_resources(context: NodeContext) -> Iterator[Resource]:
         yield from _list_nightly_backup_resources(context, backup)
     else:
         yield RetiredUnit(AGENT, TIMER, f"{UNITS}/{TIMER}")
-        yield from (AbsentFile(AGENT, path, secret=True) for path in (PASSWORD, KEY, ENVIRONMENT))
-        yield from (AbsentFile(AGENT, path) for path in (f"{UNITS}/{SERVICE}", KNOWN_HOSTS))
+        yield AbsentFile(AGENT, f"{UNITS}/{SERVICE}")
+        # After the last app with data has left, the keys stay, so that its backups can still be listed.
+        if not backup or any(list_backed_up_services(context.inventory, name) for name in context.inventory.node_names):
+            yield from (AbsentFile(AGENT, path, secret=True) for path in (PASSWORD, KEY, ENVIRONMENT))
+            yield AbsentFile(AGENT, KNOWN_HOSTS)
         # `recover` would take this archive for that of the last `up`.
         yield from _split_into_files(CLUSTER_FILES, b"")
 

@@ -32,6 +32,14 @@ def written(node, cluster=TO_PI2):
     return {step.path: step for step in steps(node, Write, cluster)}
 
 
+def test_the_backups_of_the_last_app_can_be_listed_after_its_removal():
+    password = "/etc/picluster/backup/password"
+    facts = replace(BOOKWORM, files={**BOOKWORM.files, password: a_file("word")})
+    for backup, is_removed in (('[backup]\nto = "pi2"', False), ('[backup]\nto = ""', True)):
+        removed = [step.path for step in steps("pi1", Remove, load(INVENTORY + backup, "home.toml"), facts)]
+        assert (password in removed) is is_removed
+
+
 def test_a_node_with_data_gets_restic_and_a_timer():
     files = written("pi1")
     assert "OnCalendar=*-*-* 04:15:00\n" in files["/etc/systemd/system/picluster-backup.timer"].content.decode()
