@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from picluster.backup.commands.chosen_places import open_chosen_repositories
 from picluster.backup.commands.chosen_version import describe_version
@@ -15,6 +16,7 @@ from picluster.backup.versions import Version
 from picluster.core.console.dialogue import confirm, show_lines, show_message, show_progress
 from picluster.core.model.serialization import to_plain
 from picluster.errors import BackupError
+from picluster.volumes.commands.newest_backup import describe_newest_backup, describe_versions
 
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import DataNodes
@@ -33,14 +35,32 @@ def repair_repositories(
         print(json.dumps(to_plain(take_step_here(only_step, also=also))), flush=True)
         return 0
     if here:
-        return _run_repair_steps(lambda step: [take_step_here(step, also=also)], yes=yes, as_json=as_json)
+        return _run_repair_steps(
+            lambda step: [take_step_here(step, also=also)], _describe_newest_here, yes=yes, as_json=as_json
+        )
     from picluster.backup.commands.over_ssh import connect_to_data_nodes  # noqa: PLC0415  SSH is loaded where it is wanted
 
     with connect_to_data_nodes(inventory_path, ()) as data_nodes:
-        return _run_repair_steps(partial(take_step_over_ssh, data_nodes, also=also), yes=yes, as_json=as_json)
+        describe_newest = partial(describe_newest_backup, data_nodes.pool, data_nodes.inventory)
+        return _run_repair_steps(
+            partial(take_step_over_ssh, data_nodes, also=also), describe_newest, yes=yes, as_json=as_json
+        )
 
 
-def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bool, as_json: bool) -> int:
+def _describe_newest_here(name: str) -> str:
+    versions: list[tuple[Any, str]] = []
+    failures = []
+    for node in open_chosen_repositories(also=False):
+        try:
+            versions += [(to_plain(version), node.job.place) for version in node.list_versions_by_name().get(name, ())]
+        except BackupError as error:
+            failures.append(str(error))
+    return describe_versions(name, versions, failures, time.time())
+
+
+def _run_repair_steps(
+    take_step: Callable[[str], list[RepairReport]], describe_newest: Callable[[str], str], *, yes: bool, as_json: bool
+) -> int:
     """Remove damaged files, store the present data again, and offer to delete the versions that remain damaged.
 
     `take_step` runs one named step on the nodes. Prints the outcome, and returns 0 if the repository is sound, else 1. With
@@ -61,8 +81,9 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
     run_step("store")
     lost_versions = run_step("judge") if was_fully_read else {}  # only then does a sound structure prove sound data
     descriptions = [f"{version.service} from {describe_version(version)}" for version in lost_versions.values()]
+    newest = map(describe_newest, dict.fromkeys(version.service for version in lost_versions.values()))
     question = (
-        f"Parts of these versions are lost: {'; '.join(descriptions)}. "
+        f"Parts of these versions are lost: {'; '.join(descriptions)}. {' '.join(newest)} "
         "Until they are deleted, the repository is considered damaged and keeps all old versions. Delete them?"
     )
     still_damaged = lost_versions

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
@@ -45,6 +46,7 @@ from picluster.provision.commands.ssh_session import Session, lock_cluster
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.services.old_addresses.ports import find_given_up_address
+from picluster.volumes.commands.newest_backup import describe_newest_backup
 
 NOTHING_DONE = "nothing was done"
 FIRST_BOOT_S = 1_800.0
@@ -261,8 +263,12 @@ def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: b
         editor.keep_applied_settings(name, with_edits=with_edits)
         editor.members.finish_interrupted_step()
         node = editor.members.require_node(name)
+        inventory = editor.members.installed.merge_into(*read_for_nodes(path))[0]
+        lines = [
+            *describe_node_replacement(inventory, name, partial(describe_newest_backup, editor.session.pool, inventory))
+        ]
         editor.session.watcher.clear_display()
-        show_lines(*describe_node_replacement(editor.members.installed.merge_into(*read_for_nodes(path))[0], name))
+        show_lines(*lines)
         if not confirm(f"Replace {name}? The current node with this name will be stopped.", yes=yes):
             show_message(NOTHING_DONE)
             return None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime
 
 from picluster.backup.versions import Version
@@ -199,7 +199,9 @@ def phrase_confirmation(state: SurvivingState) -> str:
     return f"{'Is' if len(state.silent_nodes) == 1 else 'Are'} {join_with_and(state.silent_nodes)} permanently off?"
 
 
-def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
+def describe_node_replacement(
+    inventory: Inventory, node: str, describe_newest_backup: Callable[[str], str]
+) -> Iterator[str]:
     """Yield the lines that say what `node replace` will do, and what becomes of each app's data."""
     yield f"{node} hands over its addresses and stops. Its host key is forgotten. A new card is written and set up."
     text_by_app: dict[str, str] = {}
@@ -215,11 +217,14 @@ def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
             )
             outlook = f"Unless the data is on a disk that you mount again, it waits {outlook}"
             outlook = "It starts empty there" if service.run is RunMode.EVERYWHERE and not is_backed_up else outlook
-            text_by_app[service.app_name] = f"has data that exists only on {node}. {outlook}"
+            newest = f". {describe_newest_backup(service.app_name)}" if is_backed_up else ""
+            text_by_app[service.app_name] = f"has data that exists only on {node}. {outlook}{newest}"
         elif volumes:
             source = f"the disk of {node}" if only_here else "the other Pis"
             text_by_app.setdefault(service.app_name, f"gets its data from {source}")
     yield from (f"  {name} {text}" for name, text in text_by_app.items())
+    if inventory.backup and inventory.backup.node == node:
+        yield f"  The backups on {node} are lost with its card. Afterwards, run: picluster backup --new-repository"
 
 
 def advise_on_silent_cluster(names: tuple[str, ...]) -> Iterator[str]:

@@ -17,6 +17,7 @@ from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
+from picluster.volumes.commands.newest_backup import describe_newest_backup
 from picluster.volumes.kept_requests import DeleteVolume, GetVolumeTraces, MeasureOnDisk, VolumeTraces
 
 ANSWER_S = 600.0
@@ -61,7 +62,10 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
         folder = find_deletable_folder(volume, inventory)
         if not folder and not volume.is_copied and any(describe_card_usage(volume, traces_by_node)):
             raise PiclusterError(f"{volume.path} may contain other files, so delete it manually. Then run this again")
-        if dry_run or not confirm(f"Permanently delete the data of {name}? Its backups are kept.", yes=yes):
+        backup = describe_newest_backup(session.pool, inventory, name, [volume])
+        if dry_run or yes:
+            show_lines(backup)
+        if dry_run or not confirm(f"{backup} Permanently delete the data of {name}?", yes=yes):
             show_message("nothing was done")
             return 0
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts

@@ -50,7 +50,9 @@ class DiskErasureConsent:
     def _prompt_for_serial(self, node: str, disk: DiskFact) -> bool:
         """Ask the user to type the disk's serial number, and return whether it matches. Raises PiclusterError with `--yes`,
         and without a terminal."""
-        description = f"The disk {disk.serial} of {node} ({disk.about}) contains {disk.content}."
+        description = (
+            f"The disk {disk.serial} of {node} ({disk.about}) contains {disk.content}. picluster has no backup of that."
+        )
         instruction = f"{description} To erase it: picluster up {self._inventory_path} --erase {node}={disk.serial}"
         if self._yes:
             raise PiclusterError(instruction)
