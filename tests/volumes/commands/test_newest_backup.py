@@ -56,6 +56,7 @@ def open_pool(versions, also=(), off=()):
 def delete_data(session, patch, ask):
     Path("home.toml").write_text(session.text.replace(WIKI, ""))
     traces = {"pi1": VolumeTraces("", {"wiki.btrfs": 300}, ["wiki"], {}, (), {})}
+    patch(leftover_data, "lock_cluster", lambda *_: nullcontext())
     patch(leftover_data, "open_session", lambda *_: nullcontext(session))
     patch(leftover_data, "_fetch_volume_traces", lambda *_: traces)
     patch(leftover_data, "confirm", ask)
@@ -91,10 +92,7 @@ VERBS = {
     "backup/commands/repair.py": delete_damaged_versions,
     "controller/commands/node.py": replace_node,
 }
-NOT_OF_THE_CLUSTER = {
-    "volumes/commands/disk_erasure.py": "a foreign disk, and it says that picluster has no backup of that",
-    "cards/commands/card_commands.py": "a card in this computer",
-}
+NOT_OF_THE_CLUSTER = {"volumes/commands/disk_erasure.py": "a foreign disk, and it says that picluster has no backup of that"}
 
 
 @pytest.mark.parametrize("verb", VERBS)
