@@ -22,7 +22,7 @@ REHEARSAL_DUE_S = 90 * 86_400
 
 def check_backups(evidence: Evidence) -> Iterator[Finding]:
     """Yield findings on whether each service's backup is good, missing, failed, old or unrehearsed, and on damaged or badly
-    placed repositories. There are none if no service has volumes, and only a hint if `[backup]` is missing."""
+    placed repositories. There are none if no service has volumes, and only a hint if backups are off."""
     inventory = evidence.inventory
     services = [service for service in inventory.services if has_own_backup(inventory, service)] if inventory else []
     if inventory is None or not services:
@@ -30,9 +30,8 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     inventory_option = f" -i {evidence.place}" if evidence.place else ""
     if inventory.backup is None:
         names = join_with_and(dict.fromkeys(service.app_name for service in services))
-        yield hint(
-            f"the data of {names} is not backed up", f'Add [backup] with to = "{inventory.nodes[-1].name}" to the inventory'
-        )
+        fix = f'Set to = "{inventory.nodes[-1].name}" in the section [backup] of the inventory'
+        yield hint(f"the data of {names} is not backed up", fix)
         return
     records_by_node = {patient.node: _read_node_records(patient)[0] for patient in evidence.patients}
     place_records = [pair for patient in evidence.patients for pair in _read_node_records(patient)[1].items()]

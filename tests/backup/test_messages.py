@@ -19,7 +19,7 @@ INVENTORY = '[cluster]\nname = "home"\n[nodes.pi1]\n[addresses.web]\naddress = "
 def test_nightly_without_here_gets_a_warning(tmp_path, capsys, nightly):
     path = tmp_path / "home.toml"
     path.write_text(INVENTORY)
-    with pytest.raises(BackupError, match=r"has no \[backup\] section"):
+    with pytest.raises(BackupError, match=r"turned off.*in the section \[backup\]"):
         backup.run(backup.BackupOptions(inventory=path, nightly=nightly))
     assert ("--nightly is ignored" in capsys.readouterr().err) is nightly
 

@@ -127,7 +127,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
     place = read_node_settings(AGENT_CONFIGURATION)
     backup = place.inventory.backup
     if backup is None:
-        raise BackupError("the inventory has no [backup] section; docs/guides/backup.md shows how to add one")
+        raise BackupError("backups are turned off. Set `to` in the section [backup] of the inventory, then run picluster up")
     if also and not backup.also:
         raise BackupError("the inventory has no second repository. Add `also` to [backup], then run picluster up")
     own_url = backup.first_server == (backup.also if also else backup.to)

@@ -134,7 +134,7 @@ def find_data_nodes(inventory: Inventory, services: Sequence[str]) -> list[Node]
     """Return the nodes that may have the data of these services. Raises BackupError if nothing is backed up."""
     if inventory.backup is None:
         raise BackupError(
-            'the inventory has no [backup] section. Add the lines [backup] and to = "pi3", then run picluster up'
+            'backups are turned off. Set to = "pi3" in the section [backup] of the inventory, then run picluster up'
         )
     service_names = {service.name for service in resolve_backup_services(inventory, services)}
     nodes = [

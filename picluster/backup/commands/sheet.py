@@ -21,7 +21,7 @@ def sheet(inventory_path: Path) -> Iterator[str]:
     backup = inventory.backup
     folder = open_secrets(inventory_path).directory / "backup"
     if backup is None or not (folder / "password").exists():
-        raise BackupError('there are no backups yet. Add the lines [backup] and to = "pi3", then run picluster up')
+        raise BackupError('there are no backups yet. Set to = "pi3" in the section [backup], then run picluster up')
     yield f"picluster: how to recover the cluster {inventory.cluster}"
     yield "Keep this sheet away from the Pis. Anyone with it and the backups can read all data and control the cluster."
     yield from ("", "Password, both words:", f"    {read_private_text(folder / 'password').strip()}")
