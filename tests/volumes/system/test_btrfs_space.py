@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.errors import VolumeError
+from picluster.volumes.rules.space_ranks import Rank
 from tests.volumes.system import test_btrfs
 from tests.volumes.system.pi import DATA, Pi
 
@@ -67,6 +68,24 @@ def test_snapshots_that_an_earlier_version_has_leaked_are_deleted(pis):
     (first.place / "diary/1-1.done").unlink()
     first.files.tidy(first.volume)
     assert not (first.place / "diary/1-1").exists()
+
+
+def test_a_full_volume_gives_up_the_data_from_before_an_update_but_no_only_copy(pis):
+    first = pis[0]
+    kept = first.place / "diary/kept"
+    lasting = {"2026-12-01-031500", "copy-7-12-3f9a", "damaged-copy-7-9-3f9a", "update-20261201", "rolled-back-20261202"}
+    for name in (*lasting, "before-20261201"):
+        subprocess.run(["btrfs", "subvolume", "create", kept / name], check=True, capture_output=True)
+    with suppress(OSError), (kept / "update-20261201/film").open("wb", buffering=0) as file:
+        while first.files.space(first.volume).is_ample:
+            file.write(os.urandom(2_000_000))
+            os.fsync(file.fileno())
+    assert not first.files.space(first.volume).is_ample
+    first.files.tidy(first.volume)
+    assert {path.name for path in kept.iterdir()} == lasting
+    for rank in Rank:
+        first.files.delete_history(first.volume, rank)
+    assert {path.name for path in kept.iterdir()} == lasting
 
 
 def test_a_full_volume_is_opened_and_copied_and_the_space_of_deleted_files_returns(pis):
