@@ -110,7 +110,7 @@ def keeps_the_newer_data_until_it_is_deleted(stage, owner, inbox, node):
     stage.until(lambda: list_only_copies(stage) == [(node, "album", "not-copied")], "the agents know of it", 60.0)
     stage.until(lambda: any("services kept" in one.content["message"] for one in inbox.requests), "the phone knows", 90.0)
     [place] = let_a_month_pass(stage, owner, node)
-    stage.pi(node).run("systemctl", "restart", "picluster-volumes", "picluster-agent")
+    stage.pi(node).run("systemctl", "restart", "picluster-volumes", "picluster")
     stage.until(lambda: list_only_copies(stage), "they know again", 60.0)
     print(shown := owner.asks("ps", 0))
     assert "picluster services kept album" in shown
