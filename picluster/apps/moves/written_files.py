@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from picluster.apps.moves.listings import Listing
 from picluster.core.model.containers import Volume
 from picluster.provision.remote.edits.layer_usage import is_cache
+from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.layers.usage import make_printable
 from picluster.volumes.install.volume_space import COPIES
 
 MOST_NAMED = 10
-OWN_FOLDERS = (".replaced-", ".incoming")
+OWN_FOLDERS = (".replaced-", ".incoming", f"{LAYER_FOLDERS}/")
+LAYER_FILES = re.compile(rf"{LAYER_FOLDERS}/[^/]+/current/files(?=/)")
 
 
 def find_written_files(folders: Mapping[str, tuple[Listing, Listing]]) -> list[str]:
@@ -25,9 +28,16 @@ def find_written_files(folders: Mapping[str, tuple[Listing, Listing]]) -> list[s
         for name, entry in now.items():
             path = posixpath.join(folder, name.decode(errors="replace")).strip("/")
             is_same = name in before and (before[name].size, before[name].modified) == (entry.size, entry.modified)
-            if entry.size and not is_same and not path.startswith(OWN_FOLDERS) and not is_cache(f"/{path}", entry.size):
+            if entry.size and not is_same and _is_app_data(path, entry.size):
                 times_s[path] = float(entry.modified)
     return sorted(times_s, key=lambda path: (-times_s[path], path))
+
+
+def _is_app_data(path: str, size: int) -> bool:
+    """A file in a layer is judged by its path in the container."""
+    if layer := LAYER_FILES.match(path):
+        return not is_cache(path[layer.end() :], size)
+    return not path.startswith(OWN_FOLDERS) and not is_cache(f"/{path}", size)
 
 
 def describe_written_files(volume: Volume, node: str, paths: Sequence[str], *, is_compared: bool) -> Iterator[str]:

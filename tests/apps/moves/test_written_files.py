@@ -65,8 +65,32 @@ def test_nothing_is_said_of_logs_and_caches(migration, capsys):
     assert "!" not in name_files(migration.folders, capsys)
 
 
+def test_files_outside_the_mounts_are_named_also_if_docker_has_sent_its_layer_as_an_archive(migration, capsys, monkeypatch):
+    files = "volume/_layers/mail/current/files"
+
+    def stage_archive(*_arguments):
+        migration.desk.write({f"{files}/etc/mail.conf": "from Docker"})
+        (migration.top / ".incoming/0").mkdir(parents=True, exist_ok=True)
+        return []
+
+    monkeypatch.setattr(move_in, "stage_archived_layers", stage_archive)
+    monkeypatch.setattr(move_in, "label_layers", lambda *_arguments: None)
+    layer = SimpleNamespace(pair=FolderPair(files.removeprefix("volume/"), ""))
+    (migration.top / "data").rename(migration.top / ".replaced-1")
+    folders = move_in._IncomingFolders(migration.group, {}, {migration.group.pis.volumes[0]: [layer]})
+    folders.copy_while_running()
+    folders.copy_rest()
+    migration.desk.write({f"{files}/srv/queue/scan.pdf": "scan", f"{files}/run/mail/state.json": "{}"})
+    said = name_files(folders, capsys)
+    assert "1 file was written to mail" in said
+    assert "files/srv/queue/scan.pdf" in said
+
+
 def test_after_an_interruption_the_newest_files_are_named(migration, capsys):
     migration.desk.write({"volume/data/inbox/2.eml": "two"})
+    migration.desk.write(
+        {"volume/_layers/mail/current/files/run/state.json": "{}", "volume/_layers/mail/old-1/files/a": "a"}
+    )
     assert "newest files are: data/inbox/2.eml" in name_files(move_in._IncomingFolders(migration.group, {}, {}), capsys)
 
 

@@ -203,6 +203,8 @@ class _IncomingFolders:
         folders += list(stage_archived_layers(self._group.host, shell, volume, layers, len(folders)))
         set_aside_name = name_replaced_data(folders)
         send(shell, SwapIn(identify_controller(), volume.path, volume.is_copied, folders, set_aside_name, ""))
+        for pair in (layer.pair for layer in layers if not layer.pair.source):
+            transfer.copied[pair] = send(shell, ListFolder(volume, pair.folder, pair.without))
         label_layers(self._group.host, shell, volume, layers)
         if not send(shell, RemoveIfEmpty(volume, set_aside_name)):
             show_message(f"! {volume.name} already had data on the Pis, which was set aside: picluster services kept")
