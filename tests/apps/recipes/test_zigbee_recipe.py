@@ -1,5 +1,7 @@
 """Zigbee2MQTT ends at once unless it is told the type of a stick that is named by id."""
 
+from pathlib import Path
+
 import pytest
 
 from picluster.cli.main import main
@@ -28,16 +30,46 @@ def test_the_recipe_names_the_type_of_the_stick(tmp_path, stick, words, adapter)
     assert variables["ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER"] == adapter
 
 
-@pytest.mark.parametrize(("stick", "devices", "moves"), [("tcp://slzb-06.lan:6638", (), True), (STICK, (STICK,), False)])
-def test_it_moves_only_with_a_coordinator_on_the_network(tmp_path, capsys, stick, devices, moves):
-    home = tmp_path / "home.toml"
+def add(home, *answers, recipe="zigbee2mqtt"):
     home.write_text(INVENTORY)
-    add = ["services", "add", "-i", str(home), "--yes"]
-    assert main([*add[:2], "mosquitto", *add[2:], "--set", "address=192.168.1.71"]) == 0
-    words = [*add[:2], "zigbee2mqtt", *add[2:], "--set", "address=192.168.1.72", "--set", f"stick={stick}"]
-    assert main([*words, "--set", "node=pi1" if moves else "nodes=pi1"]) == 2
-    assert "applies only if stick starts with" in capsys.readouterr().err
-    assert main([*words, "--json"]) == 0
-    service = read_inventory(home).services[-1]
-    assert (service.devices, bool(service.moving_volumes)) == (devices, moves)
+    words = ["-i", str(home), "--yes"]
+    assert main(["services", "add", "mosquitto", *words, "--set=address=192.168.1.71"]) == 0
+    return main(["services", "add", recipe, *words, "--set=address=192.168.1.72", *(f"--set={one}" for one in answers)])
+
+
+@pytest.mark.parametrize(
+    ("stick", "answers", "first"),
+    [
+        ("tcp://slzb-06.lan:6638", [], None),
+        (STICK, [], None),
+        (STICK, ["node=pi2"], "pi2"),
+        (STICK, ["nodes=pi2,pi1"], "pi2"),
+        (STICK, ["node=pi2", "nodes=pi1,pi2"], "pi2"),
+        (STICK, ["node=pi2", "nodes=pi1"], "pi2"),
+    ],
+)
+def test_its_keys_have_a_replica_and_begin_on_the_pi_with_the_stick(tmp_path, stick, answers, first):
+    assert add(tmp_path / "home.toml", f"stick={stick}", *answers) == 0
+    service = read_inventory(tmp_path / "home.toml").services[-1]
+    [volume] = service.volumes
+    assert (len(volume.nodes), volume.copy_s, first in (None, volume.nodes[0])) == (2, 60, True)
+    assert service.devices == (STICK,) * (stick == STICK)
     assert dict(service.container.environment)["ZIGBEE2MQTT_CONFIG_SERIAL_PORT"] == stick
+
+
+def test_a_coordinator_on_the_network_is_on_no_pi(tmp_path, capsys):
+    assert add(tmp_path / "home.toml", "stick=tcp://slzb-06.lan:6638", "node=pi1") == 2
+    assert "applies only if stick starts with" in capsys.readouterr().err
+
+
+def test_renewal_recognises_the_recipe_of_0_9_0_and_check_asks_for_the_replica(tmp_path, capsys):
+    home = tmp_path / "home.toml"
+    assert (
+        add(home, f"stick={STICK}", "node=pi2", recipe=str(Path(__file__).with_name("released") / "zigbee2mqtt.toml")) == 0
+    )
+    capsys.readouterr()
+    assert main(["services", "renew", "zigbee2mqtt", "-i", str(home), "--yes"]) == 0
+    assert "is unchanged" not in capsys.readouterr().out
+    assert [(one.nodes, one.is_copied) for one in read_inventory(home).services[-1].volumes] == [(("pi2",), False)]
+    assert main(["check", str(home)]) == 0
+    assert "only on pi2. Add a second node to `nodes` in [volumes.zigbee2mqtt], and keep" in capsys.readouterr().out

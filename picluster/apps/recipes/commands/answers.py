@@ -84,19 +84,32 @@ def collect_answers(
             answers[question.name] = read_or_choose_password(question, secrets / question.secret, terminal=terminal)
             continue
         settled_answer = preset_answers.get(question.name) or find_answer_in_inventory(question, inventory)
+        if question.kind == NODE and not settled_answer:
+            settled_answer = "".join(_list_chosen_nodes(recipe, preset_answers, NODES)[:1])
+        first_nodes = _list_chosen_nodes(recipe, answers, NODE) if question.kind == NODES else []
         detected_adapter = guess_zigbee_adapter(answers.get("stick", "")) if question.kind == ADAPTER else ""
-        proposal = settled_answer or detected_adapter or propose_answer(question, inventory)
+        proposal = settled_answer or detected_adapter or propose_answer(question, inventory, first_nodes)
         if terminal and not settled_answer:
-            answers[question.name] = ask_until_valid(question, proposal, list_member_names(inventory))
-            continue
-        if problem := question.find_answer_problem(proposal, list_member_names(inventory)):
+            proposal = ask_until_valid(question, proposal, list_member_names(inventory))
+        elif problem := question.find_answer_problem(proposal, list_member_names(inventory)):
             raise PiclusterError(f"{question.words}: {problem}. Add --set {question.name}=…")
-        if asks and not settled_answer:
+        elif asks and not settled_answer:
             raise PiclusterError(
                 f"cannot prompt without a terminal. Add --set {question.name}={proposal!r}, or --yes to accept all defaults"
             )
-        answers[question.name] = proposal
+        # A new volume begins on its first node.
+        answers[question.name] = (
+            " ".join(dict.fromkeys((*first_nodes, *_split_names(proposal)))) if first_nodes else proposal
+        )
     return answers
+
+
+def _list_chosen_nodes(recipe: ServiceRecipe, answers: Mapping[str, str], kind: str) -> list[str]:
+    return _split_names(" ".join(answers.get(question.name, "") for question in recipe.questions if question.kind == kind))
+
+
+def _split_names(answer: str) -> list[str]:
+    return answer.replace(",", " ").split()
 
 
 def _check_preset_names(recipe: ServiceRecipe, preset_answers: Mapping[str, str], secrets: Path) -> None:
@@ -115,12 +128,13 @@ def _check_preset_names(recipe: ServiceRecipe, preset_answers: Mapping[str, str]
             raise PiclusterError(f"--set {name}: {problem}. Put it in {secrets / questions[name].secret} (chmod 600)")
 
 
-def propose_answer(question: RecipeQuestion, inventory: Inventory) -> str:
+def propose_answer(question: RecipeQuestion, inventory: Inventory, first_nodes: Sequence[str] = ()) -> str:
     """Return the default answer to a question, such as a free address or the least loaded nodes; "" if there is none."""
     if question.kind == FREE_ADDRESS:
         return find_free_floating_address(inventory)
     if question.kind in (NODE, NODES):
-        return " ".join(rank_nodes(estimate_loads(inventory, {}))[: 1 if question.kind == NODE else COPIES])
+        nodes = list(dict.fromkeys((*first_nodes, *rank_nodes(estimate_loads(inventory, {})))))
+        return " ".join(nodes[: 1 if question.kind == NODE else COPIES])
     if question.kind == ZONE:
         return time_zone() or "UTC"
     return propose_dhcp_range(inventory) if question.kind == RANGE else question.proposal
