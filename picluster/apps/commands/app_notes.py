@@ -11,11 +11,12 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.compose.ports import PRIVATE_PORT
 from picluster.apps.compose.project import ComposeProject
+from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_first_few
 from picluster.errors import Mistake, PiclusterError
-from picluster.inventory.apps import AppSource
+from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.loader import list_inventory_warnings
 from picluster.services.install.seed_archives import pack_seed_archive
@@ -78,8 +79,15 @@ def describe_local_data(
     """Yield notes for an app from a local folder: which data is copied or missing, and whether it continues an import.
 
     `replaced` are the earlier import's services that the app replaces; if there are none, a similar import is warned of.
+    `placed_folders` is the key `volumes`. A folder there takes no new room if it stays outside, or an earlier app has it.
     """
-    origins = (volume.origin for volume in imported.volumes if volume.folder not in placed_folders)
+    earlier_origins = [folder.origin for app in apps_of(inventory).values() for folder in app.data if folder.volume]
+    origins = (
+        volume.origin
+        for volume in imported.volumes
+        if not (place := placed_folders.get(volume.origin) or placed_folders.get(volume.folder))
+        or not (replaced or place.startswith("/") or any(one and is_within(volume.origin, one) for one in earlier_origins))
+    )
     if paths := [path for path in origins if path.startswith("/") and not path.startswith(DOCKER_VOLUMES)]:
         yield f"These must fit on its Pis: {', '.join(paths)}. To leave one on a NAS, add it to the app's shares."
     if replaced:
