@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from picluster.apps.compose.app_sections import explain_docker_tool
+from picluster.apps.compose.mounts import NO_DATA
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.compose.section import ConversionNotes, Section
+from picluster.apps.compose.start_order import COMPLETED
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 
 
@@ -31,7 +33,7 @@ def find_tools(images: Mapping[str, str], parts_with_socket: Collection[str]) ->
 def leave_out_tools(project: ComposeProject) -> tuple[ComposeProject, list[str]]:
     """Return the project without the services that only manage Docker, and a message about each of them.
 
-    A project that has no other services stays whole.
+    A project that has no other services, or only some that prepare these, stays whole.
     """
     tools = _find_project_tools(project)
     if len(tools) == len(project.parts):
@@ -47,11 +49,27 @@ def _find_project_tools(project: ComposeProject) -> dict[str, str]:
     document = project.merged_document
     services = Section(ConversionNotes(document, project.variables), document.content).read_sections("services")
     images = {part: section.read_text("image") or "" for part, section in services.items()}
-    return find_tools(images, [part for part, section in services.items() if _has_docker_socket_mount(section)])
+    sources = {part: _list_mount_sources(section) for part, section in services.items()}
+    tools = find_tools(images, [part for part in services if any("docker.sock" in source for source in sources[part])])
+    others = [part for part in services if part not in tools]
+    served = {part: [tool for tool in tools if _prepares(part, tool, services)] for part in others}
+    return tools | {part: f"it serves {served[part][0]}" for part in others if all(served.values())}
 
 
-def _has_docker_socket_mount(service: Section) -> bool:
+def _prepares(part: str, tool: str, services: Mapping[str, Section]) -> bool:
+    """Tell whether a service only runs once for a tool: the tool waits for its end, or it ends and shares a mount."""
+    dependency = services[tool].read_sections("depends_on").get(part)
+    if dependency and dependency.read_text("condition") == COMPLETED:
+        return True
+    ends = (services[part].read_text("restart") or "").startswith(("no", "false", "on-failure"))
+    shares_mount = bool(_list_mount_sources(services[part]) & _list_mount_sources(services[tool]))
+    return ends and "ports" not in services[part] and (shares_mount or dependency is not None)
+
+
+def _list_mount_sources(service: Section) -> set[str]:
+    """System paths, such as /etc/localtime, are left out, except for Docker's socket."""
     mounts = (
         mount if isinstance(mount, str) else mount.read_text("source") or "" for mount in service.read_entries("volumes")
     )
-    return any("docker.sock" in mount.partition(":")[0] for mount in mounts)
+    sources = {mount.partition(":")[0] for mount in mounts}
+    return {source for source in sources if source and ("docker.sock" in source or not NO_DATA.fullmatch(source))}
