@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 from typing import TypeVar
@@ -56,6 +57,31 @@ def read_for_nodes(path: Path) -> tuple[Inventory, bytes]:
 def read_with_warnings(path: Path) -> LoadedInventory:
     """Return the inventory, its warnings and its text for nodes, from one reading. Raises InventoryError."""
     return _load_file(path, load_with_details)
+
+
+def read_images_beside(inventory: str) -> dict[str, str]:
+    """Return the content of the file NAME.images.json beside the inventory.
+
+    The result is empty if that file is missing or damaged. Each verb that installs images refuses a damaged one.
+    """
+    with suppress(OSError, ValueError, AttributeError):
+        images = json.loads(Path(inventory).with_suffix(".images.json").read_bytes())
+        return {str(key): str(value) for key, value in images.items()}
+    return {}
+
+
+class InventoryFolder:
+    """The files beside an inventory, for the verdicts of `picluster.inventory.survival`."""
+
+    def __init__(self, inventory: Path) -> None:
+        self._inventory = inventory
+        self.images = read_images_beside(str(inventory))
+
+    def read_text(self, name: str) -> str | None:
+        try:
+            return read_file(self._inventory.resolve().parent / name, "").text
+        except InventoryError:
+            return None
 
 
 def read_document(path: Path) -> Document:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from picluster import features
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.inventory import MAX_INVENTORY_BYTES, Configuration, Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.features import load_feature_parts
@@ -102,6 +102,19 @@ class LoadedInventory:
 def load_with_details(text: str, source: str) -> LoadedInventory:
     """Load an inventory's text, and return it with its warnings and its form for nodes. Raises InventoryError. `source` is
     the inventory's path, which mistakes name and from which apps' files are found."""
+    reading = _read_text(text, source)
+    amended = text
+    for part in load_feature_parts("inventory", Section):
+        amended = part.amend(reading.inventory, amended, source) if part.amend else amended
+    if amended == text:
+        return reading
+    try:
+        return replace(reading, inventory=_read_text(amended, source).inventory, _text=amended)
+    except InventoryError as error:  # the owner's file has other lines
+        raise InventoryError([replace(mistake, line=None) for mistake in error.mistakes]) from None
+
+
+def _read_text(text: str, source: str) -> LoadedInventory:
     if reading := _read_without_apps(text, source, features.FEATURES):
         return reading
     content = parse_toml(normalize_toml_text(text), source)

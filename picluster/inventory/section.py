@@ -45,3 +45,5 @@ class Section:
     """Changes the JSON of the whole inventory, where its public form differs from the fields of the feature's values."""
     expand: Callable[[Table, Mapping[str, Any]], Expansion] | None = None
     """Replaces `[apps]`, before anything is read. It gets the whole file as a table, and parsed."""
+    amend: Callable[[Inventory, str, str], str] | None = None
+    """Gets the valid inventory, its text and its path, and returns the text with what the files beside it add."""

@@ -284,6 +284,19 @@ def add_services_to_inventory(root: Table, inventory: Inventory) -> Inventory:
     return add_dhcp_settings(inventory, specs, sections)
 
 
+def amend_text(inventory: Inventory, text: str, source: str) -> str:
+    """Return the text with a volume for the data that the images of containers declare."""
+    if not any(service.container for service in inventory.services):
+        return text
+    from picluster.inventory.files import read_images_beside  # noqa: PLC0415  it imports the loader
+
+    if not (notes := read_images_beside(source)):
+        return text
+    from picluster.services.containers.image_volumes import add_image_volumes  # noqa: PLC0415  daemons do not need it
+
+    return add_image_volumes(inventory, text, notes)
+
+
 def amend_export(inventory: Inventory, exported: dict[str, Any]) -> None:
     """Replace the container of each service in the `exported` inventory by its public JSON form."""
     from picluster.services.containers.json_form import export_container  # noqa: PLC0415  daemons do not need it
@@ -309,4 +322,5 @@ PART = Section(
     read=old_addresses.read_old_addresses,
     complete=add_services_to_inventory,
     amend_export=amend_export,
+    amend=amend_text,
 )

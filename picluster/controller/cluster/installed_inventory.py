@@ -125,15 +125,19 @@ def find_installed_services(
 
 
 def find_services_without_layers(nodes: Iterable[Holdings], inventory: Inventory, content: bytes) -> InstalledServices:
-    """Return the services that the Pis run if any still lacks its layer, or else an empty value.
+    """Return the services that the Pis run if any still lacks its layer or a volume, or else an empty value.
 
-    An upgrade keeps these. A layer may need a new volume, which only `up` gives to all nodes at once.
+    An upgrade keeps these. A layer, or the data of an image, may need a new volume. Only `up` gives that to all nodes.
     """
     installed = find_installed_services(nodes, content)
     running = read_installed(installed.text)
-    wanted = {service.name for service in inventory.services if service.layer}
-    lacks_layer = running and any(service.name in wanted and not service.layer for service in running.services)
-    return installed if lacks_layer else InstalledServices()
+    wanted = {service.name: service for service in inventory.services if service.container}
+    lacks_storage = any(
+        (new.layer and not old.layer) or (new.app not in apps_of(inventory) and len(new.volumes) > len(old.volumes))
+        for old in (running.services if running else ())
+        if (new := wanted.get(old.name))
+    )
+    return installed if lacks_storage else InstalledServices()
 
 
 def find_installed_services_except(

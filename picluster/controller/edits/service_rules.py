@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from picluster.controller.edits.findings import Finding, Notice, RefusalCode, RequiredNodes, RequiredStop, join_unique_names
-from picluster.controller.edits.holdings import EditSituation, FirstStart, runners
+from picluster.controller.edits.holdings import EditSituation, runners
+from picluster.controller.edits.image_folders import judge_node_folders
 from picluster.controller.edits.renames import find_replaced_services, list_data_mounts, map_mounted_folders
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, image_folder, is_within
 from picluster.core.model.services import RunMode, Service
@@ -45,7 +46,7 @@ def judge_services(situation: EditSituation, successors: Mapping[Service, Servic
             yield from _judge_port_handover(situation, old, new, nodes)
             yield from _name_closed_ports(situation, old, new)
             yield from _judge_mount_changes(situation, old, new)
-            yield from _judge_legacy_node_folders(situation, old, new, nodes)
+            yield from judge_node_folders(situation, old, new, nodes)
             yield from _refuse_if_no_node_can_run(situation, old, new, nodes)
 
 
@@ -193,51 +194,6 @@ def _warn_of_unfilled_folders(situation: EditSituation, old: Service, new: Servi
                 f"{mount.target} of {new.name} is a read-only mount of a volume folder that nothing writes to. "
                 "If it is on a NAS, add it to shares"
             )
-
-
-def _judge_legacy_node_folders(
-    situation: EditSituation, old: Service, new: Service, nodes: tuple[str, ...]
-) -> Iterator[Finding]:
-    """Yield the findings that move an app's files from a folder of one node into its volume, or that refuse to.
-
-    picluster 0.4.0 has kept a VOLUME of an app's image on each node. The folder that is in use goes into the volume.
-    """
-    added = {
-        target: place.volume for target, place in map_mounted_folders(new).items() if target not in map_mounted_folders(old)
-    }
-    is_decided = any(
-        start.service == new.name
-        for holdings in situation.seen.values()
-        if holdings.journal
-        for start in holdings.journal.first_starts
-    )
-    for target, volume in added.items() if new.app and new.address and old.name == new.name and not is_decided else ():
-        folder = f"{LOCAL_DATA}/{old.name}{target}"
-        nodes_with_data = [node for node in nodes if node in situation.seen and situation.seen[node].has_data(folder)]
-        if volume is None or not (nodes_with_data or any(node not in situation.seen for node in nodes)):
-            continue
-        running = [node for node in nodes_with_data if old.name in situation.seen[node].containers]
-        eligible = volume.nodes if situation.locate_data(volume.name) else volume.nodes[:1]
-        if not nodes_with_data and any(old.name in holdings.containers for holdings in situation.seen.values()):
-            continue
-        yield RequiredNodes(new.name, f"moving {target} of {new.name} into its volume", nodes)
-        if len(sources := running or nodes_with_data) > 1:
-            reason = f"{join_unique_names(nodes_with_data)} each have their own files for {old.name} in {folder}"
-            yield Refusal(
-                RefusalCode.DATA_ELSEWHERE,
-                new.name,
-                reason,
-                f"Start it to see which ones it uses: picluster services start {new.app}",
-            )
-        elif sources and sources[0] not in eligible:
-            reason = f"{old.name} keeps the files in {target} on {sources[0]}, and they would be left behind"
-            yield Refusal(
-                RefusalCode.DATA_ELSEWHERE, new.name, reason, f"List {sources[0]} first in the nodes of [apps.{new.app}]"
-            )
-        elif sources:
-            yield from (RequiredStop(part.name) for part in situation.installed_services if part.app == new.app)
-            yield FirstStart(new.name, str(new.address), sources[0])
-            yield Notice(f"the files of {new.name} in {target} move from {sources[0]} into the volume {volume.name}")
 
 
 def _refuse_if_no_node_can_run(

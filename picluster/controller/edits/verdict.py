@@ -278,7 +278,7 @@ def list_paths_to_measure(requested: Inventory, holdings_by_node: Mapping[str, H
     ]
     unchanged = set.intersection(*({(target, place.key[0]) for target, place in pairs} for pairs in places))
     mounted = [
-        {(service.name, target) for service in inventory.services if service.app for target in map_mounted_folders(service)}
+        {(service.name, target) for service in inventory.services for target in map_mounted_folders(service)}
         for inventory in inventories
     ]
     paths |= {f"{LOCAL_DATA}/{name}{target}" for name, target in mounted[0] - set.intersection(*mounted)}

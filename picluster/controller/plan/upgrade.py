@@ -25,7 +25,7 @@ from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import ClusterProvisioner, Survey, stops_the_agent
 from picluster.core.conditions.working import observe_containers
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.services import Service
+from picluster.core.model.services import RunMode, Service
 from picluster.errors import PiclusterError
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.containers.container_mounts import parse_local_data_paths
@@ -70,10 +70,10 @@ class Upgrade:
         """Move each app with files outside of its volume back to the node that ran it before the upgrade. Return the errors.
 
         Until `up` takes them into its volume, an app of 0.7.0 or earlier has its layer on its node, and one of 0.4.0 also
-        the VOLUME of its image.
+        the VOLUME of its image. Other containers have that on their nodes up to 0.9.0.
         """
         troubles = []
-        for service in (service for service in self._inventory.services if service.app and service.address):
+        for service in (one for one in self._inventory.services if one.container and one.run is RunMode.ONCE):
             node = before.holders.get(str(service.address)) or ""
             unit = read_unit(survey.facts.get(node), service)
             if has_local_layer(service, unit) or parse_local_data_paths(service.name, unit):
@@ -81,7 +81,7 @@ class Upgrade:
                     bring_address(self._cluster, str(service.address), node)
                 except PiclusterError as error:
                     troubles.append(
-                        f"{service.app} has files that exist only on {node}. Move it there before picluster up: {error}"
+                        f"{service.app_name} has files that exist only on {node}. Move it there before picluster up: {error}"
                     )
         return troubles
 

@@ -103,14 +103,13 @@ def _find_database_logs(
 
 def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[tuple[str, ...]]:
     """Yield the preparations by which the runtime opens the layer, adopts earlier data, and fills, renews, creates and pins
-    the mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with
-    `like_docker`."""
+    the mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data."""
     if layer := service.layer:
         yield "layer", str(_split_source(layer.path, [volume.path for volume in service.volumes])), layer.settings
     elif service.container and service.container.like_docker:
         yield "layer", "", ""
     for source, target in mounts.filled:
-        if service.container and service.container.like_docker and target in declared:
+        if target in declared:
             for earlier in _list_earlier_sources(service, source, target):
                 yield "adopt", str(source), str(earlier)
     for source, target in mounts.filled:
@@ -123,15 +122,15 @@ def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str])
 
 
 def _list_earlier_sources(service: Service, source: MountSource, target: str) -> Iterator[MountSource]:
-    """Yield where the container of an app may have had the data of this VOLUME: in the same volume while the Compose file
-    did not mount it, or on the node, as with picluster 0.4.0.
+    """Yield where the container may have had the data of this VOLUME: in the same volume while its Compose file did not
+    mount it, or on the node, as apps had with picluster 0.4.0 and other containers with 0.9.0.
 
     `target` is the VOLUME's path in the container, and `source` its present place. Nothing is yielded unless that is a
     folder inside a volume.
     """
     if source.inner and not source.top.startswith(LOCAL_DATA):
         folder = image_folder(service.app_name, service.name, target)
-        if source.inner != folder:
+        if service.app and source.inner != folder:
             yield MountSource(source.top, folder)
         yield MountSource(f"{LOCAL_DATA}/{service.name}", target[1:])
 

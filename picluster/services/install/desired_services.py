@@ -300,6 +300,8 @@ def _list_container_notes(service: Service, container: Container, image: NodeIma
     paths = [mount.target for mount in plan_container_mounts(service, container, image.volumes).local]
     if paths and service.app in apps_of(context.inventory):  # the list of images lacks it yet, as in a dry run
         yield f"the image of {service.name} has data in {' and '.join(paths)}, which goes into the volume of {service.app}"
+    elif paths and service.run is RunMode.ONCE:
+        yield f"the image of {service.name} has data in {' and '.join(paths)}, which gets a volume"
     elif paths:
         problem = f"{service.name} keeps data in {' and '.join(paths)} without a volume, so it is not copied or backed up"
         yield f'{problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
