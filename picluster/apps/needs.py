@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
-from picluster.apps.missing_files import list_missing_files
+from picluster.apps.missing_files import list_missing_files, was_deployed
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -26,7 +26,10 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
         conflict = next((text for weight, text in findings if weight is Weight.DOES_NOT_WORK), "")
         reservations = [text for weight, text in findings if weight is Weight.DOUBTFUL]
         reservations += _list_unwritten_volumes(app, inventory)
-        yield AppNeeds(name, conflict, list_missing_files(app, source), tuple(reservations))
+        unexplained = [folder for folder in app.data if folder.is_unexplained]
+        if unexplained and was_deployed(app, source):
+            unexplained = []
+        yield AppNeeds(name, conflict, list_missing_files(app, source), tuple(reservations), tuple(unexplained))
 
 
 def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, str]]]:

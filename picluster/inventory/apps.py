@@ -17,6 +17,7 @@ from picluster.core.timed_commands import TimedCommand
 from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
 from picluster.inventory.images.known_images import find_known_image
+from picluster.inventory.images.late_saving import LateSaving
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
 
@@ -48,6 +49,10 @@ class DataFolder:
     """The path within the volume; empty for the whole volume."""
     may_begin_empty: bool = False
     """Whether the owner has said that it continues no earlier folder."""
+    is_unexplained: bool = False
+    """Whether it is an external volume, and the inventory says neither where its data is nor that it starts empty."""
+    name: str = ""
+    """Its name in the keys `folders` and `volumes`."""
 
 
 @frozen_dataclass
@@ -115,6 +120,8 @@ class AppSource:
     optional_files: OptionalFiles = OptionalFiles()
     disposable: tuple[str, ...] = ()
     """Patterns of the directories that are left out of its containers' layers."""
+    late_savings: tuple[tuple[str, LateSaving], ...] = ()
+    """What its programs hold in memory, by their services in the Compose file."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""
@@ -135,6 +142,14 @@ def list_disposable_paths(inventory: Inventory, service: Service) -> tuple[str, 
     own = (path.rstrip("/") for path in app.disposable) if app else ()
     known = find_known_image(service.container.image).disposable if service.container else ()
     return tuple(dict.fromkeys((*own, *known)))
+
+
+def explain_external_volume(app: str, folder: DataFolder) -> tuple[str, str]:
+    """Return the problem with a folder that `is_unexplained`, and its fix."""
+    key = json.dumps(folder.name)
+    problem = f"its external volume {posixpath.basename(posixpath.dirname(folder.origin))} would be a new, empty folder"
+    on_nas = f'If its files are on a NAS, set volumes = {{ {key} = "/mnt/nas" }} and shares = ["/mnt/nas"] in [apps.{app}]'
+    return problem, f'{on_nas}. To start empty, or to copy them with picluster services copy, set folders = {{ {key} = "" }}'
 
 
 def has_own_backup(inventory: Inventory, service: Service) -> bool:

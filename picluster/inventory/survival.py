@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
@@ -12,8 +14,9 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
 from picluster.core.texts.amounts import join_first_few
-from picluster.inventory.apps import Weight, apps_of
+from picluster.inventory.apps import DataFolder, Weight, apps_of, explain_external_volume
 from picluster.inventory.images.known_images import ImageRole, find_known_image
+from picluster.inventory.images.late_saving import LateSaving, find_late_saving_of_service
 
 APP_SURVIVES = "can fail over"
 ATTACHED_DEVICE = re.compile(r"/dev/(?:tty[A-Z]\w+|serial.*|hidraw\d+|usb/.+|bus/usb/\d+/\d+)")
@@ -35,6 +38,18 @@ class AppNeeds:
     """The files without which `up` refuses it, relative to the inventory."""
     reservations: tuple[str, ...] = ()
     """Facts about its data that do not prevent a failover."""
+    external_volumes: tuple[DataFolder, ...] = ()
+    """The external volumes that would start empty, although the owner has not said so."""
+
+
+class Folder(Protocol):
+    """The files beside the inventory."""
+
+    @property
+    def images(self) -> Mapping[str, str]:
+        """The list of the images that `up` has looked up."""
+
+    def read_text(self, name: str) -> str | None: ...
 
 
 def find_app_needs(inventory: Inventory, app: str) -> AppNeeds:
@@ -80,11 +95,12 @@ def describe_survival(
     with_loss: bool = True,
     obstacle: str = "",
     doubt: str = "",
+    folder: Folder | None = None,
 ) -> str:
     """Return a line that says whether the named app or service survives a dead Pi, and with what loss, or why not.
 
     Whether an app works is left to `up`, which starts and rehearses it. `obstacle` is a cause of failure that the inventory
-    does not show, and `doubt` a possible one.
+    does not show, and `doubt` a possible one. A service that is no app needs the `folder`.
     """
     app = apps_of(inventory).get(name)
     objection = _find_worst_problem(inventory, name, services, obstacle)
@@ -92,14 +108,52 @@ def describe_survival(
         objection = f"{objection}. Also, {doubt}" if objection else f"may not work on these Pis: {doubt}"
     if objection:
         return f"! {name} {objection}."
-    lost_s = find_loss_s(services) if with_loss else 0
-    loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
+    if folder and not app and (unread := [service for service in services if _may_have_image_volume(service, folder)]):
+        subject = f"the image {unread[0].container and unread[0].container.image}"
+        return f"? {name} can fail over. picluster up finds out whether {subject} keeps data, and then replicates it."
+    loss = _describe_loss(inventory, name, services, folder, with_keep=with_loss)
     needed_paths = [path for service in services for path in list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     reservations = [*_warn_of_written_shares(services), *_warn_of_device_folders(services)]
     reservations += [*find_app_needs(inventory, name).reservations, *([app.heaviest[1]] if app and app.heaviest else ())]
     remark = f", but {'. Also, '.join(reservations)}" if reservations else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{remark}."
+
+
+def _may_have_image_volume(service: Service, folder: Folder) -> bool:
+    """Tell whether only an image that has not been looked up knows if the service has any data to lose."""
+    container = service.container
+    if container is None or service.run is not RunMode.ONCE or service.volumes or container.image_volume_mode:
+        return False
+    return not (folder.images if "@" in container.image else container.image in folder.images)  # a digest gets no entry
+
+
+def _describe_loss(
+    inventory: Inventory, name: str, services: Sequence[Service], folder: Folder | None, *, with_keep: bool
+) -> str:
+    """Return the clause on what a takeover loses, or "". Without `with_keep`, it has only what programs save late."""
+    lost_s = find_loss_s(services)
+    if app := apps_of(inventory).get(name):
+        savings = list(app.late_savings)
+    else:
+        read_file = folder.read_text if folder else lambda _name: None
+        moving = (service for service in services if service.run is RunMode.ONCE)
+        savings = [(one.name, saving) for one in moving if (saving := find_late_saving_of_service(one, read_file))]
+    losses = [_describe_unsaved_data(saving, part if len(services) > 1 else "", lost_s) for part, saving in savings]
+    if lost_s and with_keep:
+        losses.append(f"about the last {lost_s} s of its {'other ' if losses else ''}changes")
+    return f", and loses {', and '.join(losses)}" if losses else ""
+
+
+def _describe_unsaved_data(saving: LateSaving, container: str, keep_s: int) -> str:
+    data = f"the {saving.data} of {container}" if container else f"its {saving.data}"
+    if saving.interval_s is None:
+        return f"{data} since the last save (at an unknown interval)"
+    if math.isinf(saving.interval_s):
+        return f"up to all of {data}"
+    total_s = saving.interval_s + keep_s
+    duration = f"{total_s:.0f} s" if total_s < 120 else f"{math.ceil(total_s / 60)} min"
+    return f"up to the last {duration} of {data}"
 
 
 def _warn_of_written_shares(services: Iterable[Service]) -> Iterator[str]:
@@ -140,13 +194,13 @@ def is_attached_device(path: str) -> bool:
     return bool(ATTACHED_DEVICE.fullmatch(path))
 
 
-def describe_survival_of_all(inventory: Inventory) -> list[str]:
+def describe_survival_of_all(inventory: Inventory, folder: Folder | None = None) -> list[str]:
     """Return a line for each app and other service on whether it survives a dead Pi; those that do not come last."""
     groups: dict[str, list[Service]] = {}
     for service in inventory.services:
         groups.setdefault(service.app_name, []).append(service)
     names = sorted(groups, key=lambda name: not can_survive_node_failure(inventory, name, groups[name]))
-    return [describe_survival(inventory, name, groups[name]) for name in names]
+    return [describe_survival(inventory, name, groups[name], folder=folder) for name in names]
 
 
 def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Service], obstacle: str = "") -> str:
@@ -162,6 +216,8 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
         return f"does not work on these Pis: {cause}"
     if paths := find_app_needs(inventory, name).missing_files:
         return f"cannot start yet: it needs {join_first_few(paths)}. Create the missing paths"
+    if folders := find_app_needs(inventory, name).external_volumes:
+        return f"cannot start yet: {'. '.join(explain_external_volume(name, folders[0]))}"
     cause = note if weight is Weight.LOSES_DATA else _find_failover_obstacle(inventory, services)
     return cause and f"does not survive a dead Pi: {cause}"
 

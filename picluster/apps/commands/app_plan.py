@@ -32,7 +32,7 @@ from picluster.apps.compose.conversion import ConvertedProject, propose_stack_na
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
-from picluster.apps.compose.project import ComposeProject, ProjectFolder
+from picluster.apps.compose.project import ComposeProject
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.docker_tools import leave_out_tools
 from picluster.apps.mounts.local_projects import locate_local_source
@@ -128,7 +128,7 @@ def plan_app(
     notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
     notes += () if facts.origin else describe_local_data(inventory, project, imported, replaced, places)
     notes += (*warn_of_much_data(data_bytes or 0), *list_image_notes(name, imported, is_new=not facts.origin))
-    notes += warn_of_late_saving(name, project, imported, ProjectFolder(path.parent), facts.read_file)
+    notes += warn_of_late_saving(name, project, imported, facts.read_file)
     after = load(plan.text, str(path))
     if conflict := find_app_needs(after, name).conflict:
         raise PiclusterError(conflict)

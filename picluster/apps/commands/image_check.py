@@ -8,12 +8,12 @@ from functools import cached_property
 from pathlib import Path
 
 from picluster.apps.commands.planned_app import PlannedApp
-from picluster.apps.compose.project import read_images_beside
 from picluster.apps.recipes.commands.keep_choice import find_architectures
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.apps import services_named
+from picluster.inventory.files import read_images_beside
 from picluster.inventory.survival import list_possible_hosts
 from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.image import ARCHITECTURES, Reference

@@ -14,10 +14,12 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.ports import describe_port_clashes
-from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
+from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside
+from picluster.apps.compose.saving_warnings import list_late_savings
 from picluster.apps.compose.site_ports import find_home_network, find_subnet, select_proxy_ports
 from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
+from picluster.apps.mounts.external_volumes import settle_shared_volumes
 from picluster.apps.mounts.folder_keys import (
     AppFolders,
     can_seed_folder,
@@ -41,6 +43,7 @@ from picluster.core.model.containers import (
 )
 from picluster.errors import InventoryError
 from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, part_name
+from picluster.inventory.files import read_images_beside
 from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import ServiceSpec
@@ -143,7 +146,7 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
         check_candidates(folders, expanded)
     root.findings.raise_if_any()
     unsupported_notes = (note for draft in drafts for note in draft.imported.left)
-    return Expansion(expanded, origins, tuple(apps), (*unsupported_notes, *root.findings.warnings))
+    return Expansion(expanded, origins, tuple(settle_shared_volumes(apps)), (*unsupported_notes, *root.findings.warnings))
 
 
 def _find_fixed_addresses(content: Mapping[str, Any]) -> Iterator[str]:
@@ -514,6 +517,7 @@ def _build_app_source(
 ) -> AppSource:
     imported = draft.imported
     project = draft.project
+    overrides = {part: sections["services", spec.name] for part, spec in zip(imported.names, specs, strict=True)}
     return AppSource(
         draft.name,
         imported.project,
@@ -542,6 +546,7 @@ def _build_app_source(
         },
         optional_files=project.summarize_optional_files(imported),
         disposable=draft.disposable,
+        late_savings=tuple(list_late_savings(project, imported, overrides)),
     )
 
 

@@ -119,6 +119,7 @@ class Volume:
     """Where the data is now, on the machine that has it; empty where that cannot be told."""
     folder: str = ""
     """The path of this data within the one volume of an app. It depends on no other mount."""
+    is_external: bool = False
 
 
 @frozen_dataclass

@@ -235,7 +235,10 @@ def _register_docker_volume(stack: Stack, source: str, target: str, path: KeyPat
         return stack.register_volume(f"{path[1]}{target}", f"{path[1]}-{posixpath.basename(target)}", known=False)
     if declared.external and not stack.target.is_app:  # `add` lets apps share a volume
         stack.notes.add_difference(("volumes", source), "it becomes a volume private to these services", SHARING_ADVICE)
-    return stack.register_volume(f"{DOCKER_VOLUMES}/{declared.name}/_data", source, folder=source)
+    origin = f"{DOCKER_VOLUMES}/{declared.name}/_data"
+    name = stack.register_volume(origin, source, folder=source)
+    stack.volumes[origin] = replace(stack.volumes[origin], is_external=declared.external)
+    return name
 
 
 def _looks_like_file(source: str, target: str) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import json
 import os
 import posixpath
 import stat
@@ -262,17 +261,6 @@ class ComposeProject:
 def _list_configured_files(variables: Mapping[str, str | None]) -> list[str]:
     names = (variables.get("COMPOSE_FILE") or "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
     return [name for name in names if name]
-
-
-def read_images_beside(inventory: str) -> dict[str, str]:
-    """Return the content of the file NAME.images.json beside the inventory.
-
-    The result is empty if that file is missing or damaged. Each verb that installs images refuses a damaged one.
-    """
-    with suppress(OSError, ValueError, AttributeError):
-        images = json.loads(Path(inventory).with_suffix(".images.json").read_bytes())
-        return {str(key): str(value) for key, value in images.items()}
-    return {}
 
 
 def load_project_beside(inventory: str, path: str) -> ComposeProject:

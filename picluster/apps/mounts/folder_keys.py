@@ -102,7 +102,16 @@ def _place_folders(table: Table, volumes: Sequence[Volume]) -> dict[str, DataFol
         folder = earlier_name or volume.folder
         place = explicit_places.get(volume.origin) or explicit_places.get(volume.folder, f"{own_volume}/{folder}")
         name, _, path = place.partition("/")
-        places[volume.name] = DataFolder(volume.origin, name, path if name else place, may_begin_empty=earlier_name == "")
+        # `add` puts a volume that apps share into a folder of one of them, which says nothing of its data.
+        is_explained = earlier_name is not None or not name or (name != own_volume and not path)
+        places[volume.name] = DataFolder(
+            volume.origin,
+            name,
+            path if name else place,
+            may_begin_empty=earlier_name == "",
+            is_unexplained=volume.is_external and not is_explained,
+            name=volume.folder if known_folders.count(volume.folder) == 1 else volume.origin,
+        )
     separate_places = [
         places[volume.name]
         for volume in volumes

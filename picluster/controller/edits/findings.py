@@ -28,6 +28,7 @@ class RefusalCode(enum.StrEnum):
     MOVED_IN = "moved-in"
     WITH_DOCKER = "with-docker"
     FILE_MISSING = "file-missing"
+    EXTERNAL_VOLUME = "external-volume"
     OPENS_PORTS = "opens-ports"
     OUTDATED_COPY = "outdated-copy"
     MAJORITY_LOST = "majority-lost"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from picluster.controller.edits.external_volumes import refuse_external_volumes
 from picluster.controller.edits.findings import (
     Finding,
     Notice,
@@ -137,6 +138,7 @@ def _apply_rules(situation: EditSituation) -> Iterator[Finding]:
     """Yield the findings of the rules for apps that Docker has, volumes, services and backups."""
     successors = match_edited_services(situation)
     yield from judge_absent_apps(situation, successors)
+    yield from refuse_external_volumes(situation, successors)
     yield from judge_volumes(situation, successors)
     yield from judge_services(situation, successors)
     yield from judge_backups(situation)

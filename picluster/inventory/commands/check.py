@@ -22,7 +22,7 @@ from picluster.inventory.commands.app_facts import describe_app
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.commands.region_warnings import require_known_regions
 from picluster.inventory.export import export_inventory_json
-from picluster.inventory.files import read_with_warnings
+from picluster.inventory.files import InventoryFolder, read_with_warnings
 from picluster.inventory.survival import describe_survival_of_all, list_possible_hosts
 
 
@@ -43,11 +43,11 @@ def run(options: CheckOptions) -> int:
         for app in apps_of(inventory).values():
             print(f"# [apps.{app.name}] expands to:", *(f"# {note}" for note in app.changed), app.sections, sep="\n")
         return 0
-    print(export_inventory_json(inventory) if options.json else describe_inventory(inventory))
+    print(export_inventory_json(inventory) if options.json else describe_inventory(inventory, InventoryFolder(path)))
     return 0
 
 
-def describe_inventory(inventory: Inventory) -> str:
+def describe_inventory(inventory: Inventory, folder: InventoryFolder | None = None) -> str:
     """Return a summary for people of the nodes, voters, addresses, expected outages and services."""
     configuration = inventory.configuration
     timing = configuration.timing
@@ -85,7 +85,7 @@ def describe_inventory(inventory: Inventory) -> str:
             *lines,
             *(describe_service_placement(inventory, service) for service in inventory.services if not service.app),
             *(line for app in apps_of(inventory) for line in (f"{app}:", *describe_app(inventory, app))),
-            *describe_survival_of_all(inventory),
+            *describe_survival_of_all(inventory, folder),
         ]
     )
 

@@ -41,6 +41,8 @@ class KnownImage:
     starting_page: Mapping[str, str] | None = None
     setup_port: int = 0
     free_mb: int = 0
+    unsaved: str = ""
+    save_s: int = 0
     disposable: Sequence[str] = ()
     two_part_majors_below: float = 1
     one_major_at_a_time: bool = False
