@@ -101,6 +101,7 @@ MOVED = {
     "agent.system.beside_agent": "agent.system.agent_followers",
     "agent.system.sensors.traffic": "agent.system.sensors.board",
     "apps.doubts": "apps.needs",
+    "apps.late_saving": "inventory.images.late_saving",
     "apps.links.fates": "apps.links.decisions",
     "apps.links.link_fates": "apps.links.link_decisions",
     "apps.links.port_fates": "apps.links.port_decisions",

@@ -139,7 +139,8 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     name = planned.name
     has_volume = bool(apps_of(planned.after)[name].volume)
     data_bytes = planned.data_bytes
-    if planned.obstacle or find_app_needs(planned.after, name).missing_files:
+    needs = find_app_needs(planned.after, name)
+    if planned.obstacle or needs.missing_files or needs.external_volumes:
         yield "Fix the errors, then run: picluster check"
     yield f"To deploy it, now and after each edit: {format_up_command(path)}"
     if has_volume and data_bytes == 0:

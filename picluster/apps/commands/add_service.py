@@ -41,7 +41,7 @@ from picluster.core.texts.layout import format_table
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
-from picluster.inventory.files import read_document
+from picluster.inventory.files import InventoryFolder, read_document
 from picluster.inventory.survival import describe_survival
 from picluster.provision.secrets import locate_secrets
 
@@ -154,7 +154,8 @@ def add_recipe(
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
     if services := services_named(new_inventory, recipe.key):
-        show_lines(*keep_lines, *backup_lines, describe_survival(new_inventory, recipe.key, services))
+        verdict = describe_survival(new_inventory, recipe.key, services, folder=InventoryFolder(path))
+        show_lines(*keep_lines, *backup_lines, verdict)
     urls = (f"Then open {url}" for service in new_services for url in service.sites)
     show_next_steps(f"To deploy it: {format_up_command(path)}", *urls, filled.then)
     return 0

@@ -28,7 +28,7 @@ from picluster.core.texts.layout import format_table
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
-from picluster.inventory.files import read_document
+from picluster.inventory.files import InventoryFolder, read_document
 from picluster.inventory.images.known_images import program_of
 from picluster.inventory.survival import describe_survival
 from picluster.inventory.toml.editor import TomlEditor
@@ -74,9 +74,8 @@ def run(options: ImportOptions) -> int:
     new_text, backup_lines = add_first_backup(path, document.text, append_checked_sections(editor.text, str(path), text))
     new_inventory = load(new_text, str(path))
     names = [draft.name for draft in imported.services]
-    survival = describe_survival(
-        new_inventory, answers["name"], [service for service in new_inventory.services if service.name in names]
-    )
+    services = [service for service in new_inventory.services if service.name in names]
+    survival = describe_survival(new_inventory, answers["name"], services, folder=InventoryFolder(path))
     new_volumes = tuple(volume for volume in imported.volumes if volume.name not in existing_volumes)
     imported = replace(imported, changed=(*imported.changed, *_list_volume_notes(project, imported, existing_volumes, node)))
     if options.dry_run and not options.json:

@@ -247,10 +247,10 @@ class UpRun:
         return _PlannedRound(inventory, content, up, up.survey(select_nodes(inventory, limit), self._settings.only))
 
     def _plan_with_chosen_images(self, limit: Sequence[str]) -> _PlannedRound:
-        """Plan twice if that chooses images: apps get what these declare, and the archive for backups names them."""
+        """Plan twice if that chooses images: containers get what these declare, and the archive for backups names them."""
         notes_before = dict(self._images.notes)
         planned = self._plan(*self._read_inventory(), limit)
-        has_new_images = (planned.inventory.backup or apps_of(planned.inventory)) and self._images.notes != notes_before
+        has_new_images = self._images.notes != notes_before
         if not has_new_images or self._settings.dry_run:
             return planned
         self._images.keep(self._images.notes)
@@ -291,7 +291,7 @@ class UpRun:
 
     def _fetch_services_without_layers(self) -> InstalledServices:
         inventory, content = read_for_nodes(self._session.path)
-        if not any(service.layer for service in inventory.services):
+        if not any(service.container and service.volumes for service in inventory.services):
             return InstalledServices()
         outcomes = send_quietly(self._session.pool, inventory.nodes, GetHoldings(), ASK_S).values()
         return find_services_without_layers((outcome.value for outcome in outcomes if outcome.value), inventory, content)
