@@ -63,7 +63,7 @@ def add(desk, capsys):
         *((f"{WEB}, volumes: ['{path}:/d']", "", "✓", f"but {path} has only the") for path in ("/dev", "/dev/bus/usb")),
         ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "but port 80 is no longer open at 10.8.0.1"),
         (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "its address was 192.168.1.53"),
-        (f"{WEB}, volumes: ['pages:/p:ro']", PAGES, "✓", "but no app writes to the volume pages"),
+        (f"{WEB}, volumes: ['pages:/p:ro']", PAGES, "!", "its external volume pages would be a new, empty folder"),
     ],
 )
 def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsys, keys, more, mark, words):
@@ -83,7 +83,7 @@ def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsy
         (f"{WEB}, volumes: ['/opt/none/settings:/s:ro']", "", "It becomes an empty folder"),
         (f"{WEB}, volumes: ['/data/none/films:/films']", "", "must fit on its Pis: /data/none/films"),
         (f"{WEB}, volumes: ['./login.json:/login.json']", "", "It mounts login.json, which this computer does not have"),
-        (f"{WEB}, volumes: ['pages:/p']", PAGES, "replicated pages"),
+        (f"{WEB}, volumes: ['pages:/p']", "\nvolumes: {pages: }", "replicated pages"),
         (f"{WEB}, environment: ['MODE=$MODE']", "", "MODE has no value"),
         (f"{WEB}, environment: [MODE]", "", "takes its value from your shell"),
         (f"{WEB}, post_start: [{{command: a}}]", "", "does not run hooks in containers"),
