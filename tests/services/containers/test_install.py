@@ -137,7 +137,7 @@ def test_an_image_is_loaded_if_there_is_another_and_the_old_one_removed_later(di
 def test_data_of_the_image_that_no_volume_has_is_named():
     plan = planned(images={IMAGE: replace(READY, volumes=("/cache", "/data", "/data/db"))})
     [note] = plan.notes
-    assert note.startswith("notes keeps data in /cache without a volume, so it is not copied or backed up")
+    assert note == "the image of notes has data in /cache, which gets a volume"
 
 
 def plan_with(more, image=READY, facts=BOOKWORM):
