@@ -11,6 +11,7 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.compose.ports import PRIVATE_PORT
 from picluster.apps.compose.project import ComposeProject
+from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -79,14 +80,19 @@ def describe_local_data(
     """Yield notes for an app from a local folder: which data is copied or missing, and whether it continues an import.
 
     `replaced` are the earlier import's services that the app replaces; if there are none, a similar import is warned of.
-    `placed_folders` is the key `volumes`. A folder there takes no new room if it stays outside, or an earlier app has it.
+    `placed_folders` is the key `volumes`. A folder there is named only if it is around those of earlier apps.
     """
     earlier_origins = [folder.origin for app in apps_of(inventory).values() for folder in app.data if folder.volume]
+
+    def is_outermost(origin: str) -> bool:
+        overlapping = [one for one in earlier_origins if one and paths_overlap(one, origin)]
+        return bool(overlapping) and not any(is_within(origin, one) for one in overlapping)
+
     origins = (
         volume.origin
         for volume in imported.volumes
         if not (place := placed_folders.get(volume.origin) or placed_folders.get(volume.folder))
-        or not (replaced or place.startswith("/") or any(one and is_within(volume.origin, one) for one in earlier_origins))
+        or (not replaced and not place.startswith("/") and is_outermost(volume.origin))
     )
     if paths := [path for path in origins if path.startswith("/") and not path.startswith(DOCKER_VOLUMES)]:
         yield f"These must fit on its Pis: {', '.join(paths)}. To leave one on a NAS, add it to the app's shares."
