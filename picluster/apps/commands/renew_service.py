@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers
+from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers, propose_answer
 from picluster.apps.recipes.commands.catalogue import find_added_recipes
 from picluster.apps.recipes.commands.files import (
     ORDINARY_FILE_MODE,
@@ -16,8 +16,9 @@ from picluster.apps.recipes.commands.files import (
     create_secrets_and_files,
     plan_recipe_secrets,
 )
+from picluster.apps.recipes.question import NODES
 from picluster.apps.recipes.recipe import ServiceRecipe
-from picluster.apps.recipes.renewal import Renewal, plan_renewal, recover_answers
+from picluster.apps.recipes.renewal import Renewal, find_unreplicated_volumes, plan_renewal, recover_answers
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.inventory import Inventory
@@ -68,13 +69,11 @@ def _renew_service(
     inventory = load(document.text, str(path))
     names = [name for name in (*recipe.files, *recipe.programs) if (folder / name).exists()]
     files = {name: normalize_toml_text(read_file(folder / name, "Make it readable").text) for name in names}
+    earlier_answers = recover_answers(recipe, document.text, files)
+    if homes := list(find_unreplicated_volumes(recipe, document.text).values()):
+        earlier_answers |= {one.name: propose_answer(one, inventory, homes) for one in recipe.questions if one.kind == NODES}
     answers = _collect_renewal_answers(
-        recipe,
-        inventory,
-        recover_answers(recipe, document.text, files),
-        secrets,
-        preset_answers,
-        asks=not (yes or dry_run),
+        recipe, inventory, earlier_answers, secrets, preset_answers, asks=not (yes or dry_run)
     )
     filled = recipe.fill_in_answers({**collect_recipe_facts(inventory), **answers}, os.urandom(SALT_BYTES))
     renewal = plan_renewal(recipe, filled, document.text, files, answers.get("address", ""))

@@ -24,7 +24,7 @@ from picluster.inventory.toml.syntax import normalize_toml_text
 READABLE_FORMS = ("", "list", "commas", "semicolons", "quoted", "host")
 OWNERS_KEYS = ("image", "nodes", "size_mb", "size", "path", "keep")
 """The keys that a renewal never changes: images have `services update`, and the others decide where data is, and how much of
-it may be lost."""
+it may be lost. The exception is in `find_unreplicated_volumes`."""
 
 
 @dataclass(slots=True)
@@ -57,6 +57,18 @@ def flatten_table(table: Mapping[str, Any], parent_path: KeyPath = ()) -> Iterat
             yield from flatten_table(value, (*parent_path, key))
         else:
             yield (*parent_path, key), value
+
+
+def find_unreplicated_volumes(recipe: ServiceRecipe, inventory: str) -> dict[str, str]:
+    """Return the node of each volume that is still on one node, as an earlier recipe wrote it. A renewal replicates these.
+
+    `earlier` marks such a volume by the fingerprint of its section's name and its only key, `["nodes"]`.
+    """
+    return {
+        name: section["nodes"][0]
+        for name, section in tomllib.loads(normalize_toml_text(inventory)).get("volumes", {}).items()
+        if compute_fingerprint(f"volumes.{name}", list(section), "") in recipe.earlier and len(section["nodes"]) == 1
+    }
 
 
 def recover_answers(recipe: ServiceRecipe, inventory: str, files: Mapping[str, str]) -> dict[str, str]:
@@ -171,6 +183,10 @@ def _renew_keys(renewal: Renewal, recipe: ServiceRecipe, new_text: str, address:
         if compute_fingerprint(format_toml_key(path), value, address) in recipe.earlier
     }
     sections = {path[:-1] for path in current_values}
+    for name in find_unreplicated_volumes(recipe, editor.text):
+        if len(recipe_values["volumes", name, "nodes"]) > 1:
+            sections.remove(("volumes", name))
+            outdated_paths.add(("volumes", name, "nodes"))
     for path in outdated_paths - recipe_values.keys():
         editor.remove_path(path)
     for path, value in recipe_values.items():

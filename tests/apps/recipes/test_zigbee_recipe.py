@@ -62,14 +62,31 @@ def test_a_coordinator_on_the_network_is_on_no_pi(tmp_path, capsys):
     assert "applies only if stick starts with" in capsys.readouterr().err
 
 
-def test_renewal_recognises_the_recipe_of_0_9_0_and_check_asks_for_the_replica(tmp_path, capsys):
-    home = tmp_path / "home.toml"
-    assert (
-        add(home, f"stick={STICK}", "node=pi2", recipe=str(Path(__file__).with_name("released") / "zigbee2mqtt.toml")) == 0
-    )
+def add_as_0_9_0(home, node):
+    recipe = Path(__file__).with_name("released") / "zigbee2mqtt.toml"
+    assert add(home, f"stick={STICK}", f"node={node}", recipe=str(recipe)) == 0
+
+
+def renew(home, *words):
+    assert main(["services", "renew", "zigbee2mqtt", "-i", str(home), "--yes", *words]) == 0
+    [volume] = next(one for one in read_inventory(home).services if one.name == "zigbee2mqtt").volumes
+    return volume
+
+
+@pytest.mark.parametrize("node", ["pi1", "pi2"])
+def test_renewal_gives_the_keys_of_0_9_0_a_replica_and_begins_with_their_pi(tmp_path, capsys, node):
+    add_as_0_9_0(home := tmp_path / "home.toml", node)
+    assert renew(home, "--dry-run").nodes == (node,)
     capsys.readouterr()
-    assert main(["services", "renew", "zigbee2mqtt", "-i", str(home), "--yes"]) == 0
+    volume = renew(home)
+    assert (volume.nodes[0], len(volume.nodes), volume.copy_s) == (node, 2, 60)
     assert "is unchanged" not in capsys.readouterr().out
-    assert [(one.nodes, one.is_copied) for one in read_inventory(home).services[-1].volumes] == [(("pi2",), False)]
-    assert main(["check", str(home)]) == 0
-    assert "only on pi2. Add a second node to `nodes` in [volumes.zigbee2mqtt], and keep" in capsys.readouterr().out
+    assert (renew(home), "nothing to renew" in capsys.readouterr().out) == (volume, True)
+
+
+@pytest.mark.parametrize(("key", "words"), [('path = "/mnt/disk/zigbee"', []), ("", ["--set=nodes=pi2"])])
+def test_renewal_leaves_the_volume_where_the_owner_wants_it(tmp_path, key, words):
+    add_as_0_9_0(home := tmp_path / "home.toml", "pi2")
+    home.write_text(home.read_text().replace("[volumes.zigbee2mqtt]", f"[volumes.zigbee2mqtt]\n{key}"))
+    volume = renew(home, *words)
+    assert (volume.nodes, volume.is_copied) == (("pi2",), False)
