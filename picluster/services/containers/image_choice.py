@@ -42,7 +42,7 @@ from picluster.services.containers.image import (
     read_layers,
     read_volumes,
 )
-from picluster.services.containers.image_facts import add_image_facts
+from picluster.services.containers.image_facts import add_image_facts, presume_volumes
 from picluster.services.containers.install import find_installed_image_id
 from picluster.services.updates.versions import compute_part_digest
 
@@ -186,7 +186,7 @@ class ContainerImages:
             earlier = [self.notes.get(reference, ""), *self.notes.get(reference + EARLIER, "").split()]
             if replaced_digests := [other for other in dict.fromkeys(earlier) if other not in ("", digest)]:
                 self.notes[reference + EARLIER] = " ".join(replaced_digests[:MOST_EARLIER])
-            self.notes[reference] = digest
+            self.notes |= {**presume_volumes(self.notes, reference), reference: digest}
         self.keep(self.notes)
 
     def pin_earlier_image(self, reference: str, image: str, facts: Facts) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.services.containers.image import read_health_check, read_health_times, read_volumes
+from picluster.services.containers.image import Reference, read_health_check, read_health_times, read_volumes
 from picluster.services.containers.inventory import expand_image_reference
 
 VOLUMES = " volumes"
@@ -37,6 +37,24 @@ def read_image_facts(notes: Mapping[str, str], image: str) -> ImageFacts:
     health = notes.get(reference + HEALTH)
     times = None if health is None else dict(setting.partition("=")[::2] for setting in health.split())
     return ImageFacts(tuple(filter(None, volumes.split(":"))), times)
+
+
+def presume_volumes(notes: Mapping[str, str], reference: str) -> dict[str, str]:
+    """Return the note that gives a new tag the volumes of the image's other tags, until `add_image_facts` replaces it.
+
+    Without it, a container would seem to lose its data between the edit of its tag and the next `up`.
+    """
+    if reference in notes or reference + VOLUMES in notes or "@" in reference:
+        return {}
+    image = Reference.read(reference)
+    paths = {
+        path
+        for key, value in notes.items()
+        if key.endswith(VOLUMES)
+        and ((other := Reference.read(key.removesuffix(VOLUMES))).registry, other.name) == (image.registry, image.name)
+        for path in value.split(":")
+    }
+    return {reference + VOLUMES: ":".join(sorted(paths))} if paths else {}
 
 
 def add_image_facts(notes: Mapping[str, str], reference: str, configuration: bytes) -> dict[str, str]:

@@ -18,7 +18,7 @@ from picluster.inventory.survival import list_possible_hosts
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 from picluster.inventory.toml.writer import write_toml
 from picluster.services.containers.container_mounts import plan_container_mounts
-from picluster.services.containers.image_facts import read_image_facts
+from picluster.services.containers.image_facts import presume_volumes, read_image_facts
 from picluster.volumes.inventory import is_path
 
 USUAL_KEEP_S = 60
@@ -56,7 +56,8 @@ def add_image_volumes(inventory: Inventory, text: str, notes: Mapping[str, str])
 def _list_paths(service: Service, notes: Mapping[str, str]) -> Iterator[str]:
     """Yield the paths in the container whose data would otherwise stay on each node."""
     if container := service.container:
-        for mount in plan_container_mounts(service, container, read_image_facts(notes, container.image).volumes).local:
+        facts = read_image_facts({**notes, **presume_volumes(notes, container.image)}, container.image)
+        for mount in plan_container_mounts(service, container, facts.volumes).local:
             if is_path(mount.target) and not is_within(f"{LOCAL_DATA}/{service.name}", mount.source):
                 yield mount.target
 

@@ -11,6 +11,7 @@ from picluster.controller.edits.holdings import EditSituation, Holdings
 from picluster.controller.edits.verdict import judge_edit, list_paths_to_measure
 from picluster.inventory import load
 from picluster.inventory.loader import load_for_nodes
+from picluster.services.commands.container_images import open_container_images
 from picluster.services.containers.container_mounts import list_preparations, plan_container_mounts
 from tests.apps.compose.folder import HOME
 from tests.controller.edits.house import NAMES, PLACE
@@ -77,6 +78,24 @@ def test_the_check_mark_waits_for_the_image(tmp_path, capsys):
     assert judge() == "✓ vault survives a dead Pi."
     read(tmp_path, VAULT)
     assert judge() == "✓ vault survives a dead Pi, and loses about the last 60 s of its changes."
+
+
+def test_a_new_tag_keeps_the_volume_until_up_has_looked_at_it(tmp_path):
+    [before] = read(tmp_path, VAULT)[0].services
+    edited = VAULT.replace("vault:1", "vault:2")
+    assert read(tmp_path, edited)[0].services[0].volumes == before.volumes
+    open_container_images(tmp_path / "home.toml", print).pin_digests({IMAGE.replace(":1", ":2"): "sha256:2"})
+    assert load(edited, str(tmp_path / "home.toml")).services[0].volumes == before.volumes
+
+
+def test_an_image_that_cannot_be_looked_up_does_not_take_the_volume_away(tmp_path):
+    installed, installed_text = read(tmp_path, VAULT)
+    asked, text = read(tmp_path, VAULT.replace("example", "exmple"))
+    seen = dict.fromkeys(NAMES, Holdings(installed, free={PLACE: 10**11}, text=installed_text))
+    unable = {(node, "vault"): "there is no such image" for node in NAMES}
+    assert [one.code for one in judge_edit(EditSituation(asked, seen, frozenset(seen), unable, text)).refusals] == [
+        "no-node"
+    ]
 
 
 def judge_upgrade(tmp_path, more="", having=(), running="", off=""):
