@@ -82,7 +82,7 @@ class Holdings:
     mounts: tuple[str, ...] = ()
     """Mount points that are not picluster's."""
     filled: Mapping[str, int] = field(default_factory=dict)
-    """Bytes in those of the requested directories that are not empty."""
+    """Bytes in those of the requested directories that are not empty. For those in `unmeasured`, it is an upper limit."""
     free: Mapping[str, int] = field(default_factory=dict)
     """The free bytes at each measured path."""
     journal: Journal | None = None
@@ -115,6 +115,10 @@ class Holdings:
     applied: AppliedSettings = field(default_factory=AppliedSettings)
     new_volumes: tuple[str, ...] = ()
     """The volumes that were added while another node was off, sorted (`picluster.controller.edits.new_volumes`)."""
+    unmeasured: tuple[str, ...] = ()
+    """The directories whose size is unknown, so that all data on their file system counts."""
+    unreadable: tuple[str, ...] = ()
+    """The copied volumes of which it is unknown what data the node has, after a read error."""
 
     def list_storage_kinds(self, name: str) -> tuple[str, ...]:
         """Return the kinds ("btrfs", "drbd") in which the node's card has a file of the named volume."""
@@ -136,7 +140,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         {name: read_record(stored) for name, stored in records if isinstance(stored, list)},
         _rebuild_values(Volume, answer["left"]),
         tuple(answer["mounts"]),
-        answer["filled"],
+        {**answer["filled"], **answer.get("unmeasured", {})},
         answer["free"],
         from_plain(Journal, journal["edit"]) if journal else None,
         journal.get("stage", ""),
@@ -155,6 +159,8 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         tuple(parse_marks(answer.get("orders", "").splitlines())),
         read_applied_settings(answer.get("applied", "")),
         tuple(answer.get("new_volumes", ())),
+        tuple(answer.get("unmeasured", ())),
+        tuple(answer.get("unreadable", ())),
     )
 
 
@@ -256,6 +262,8 @@ class EditSituation:
             holdings = self.seen.get(node)
             if holdings is None:
                 return Source(node, Unknown("it is silent"))
+            if name in holdings.unreadable:
+                return Source(node, Unknown("its copy cannot be read"))
             is_there = holdings.list_storage_kinds(name) or (volume and volume.disk_on(node)) or not record.turn
             return Source(node, holdings.copies.get(name, Stamp()) if is_there else None)
 

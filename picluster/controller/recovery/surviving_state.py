@@ -167,6 +167,8 @@ class SurvivingState:
                 else source
             )
         stamp = holdings.copies.get(volume.name) or holdings.disks.get(serial, {}).get(volume.name)
+        if stamp is None and volume.name in holdings.unreadable:
+            return Source(node, Unknown(f"the copy on {node} cannot be read"))
         if (
             stamp is None
             and node == volume.nodes[0]

@@ -123,7 +123,7 @@ def _collect_local_evidence(node: Node, facts: Fact, floating: Collection[str], 
         "power_saving": [{"interface": name, "on": _is_power_saving_on(node, name)} for name in wireless],
         "bootloader": node.commands.ask("vcgencmd", "bootloader_config"),
         "network_manager": node.commands.ask("NetworkManager", "--print-config"),
-        "resolver": node.read_text(RESOLVED) or node.read_text("/etc/resolv.conf"),
+        "resolver": node.read_if_possible(RESOLVED) or node.read_if_possible("/etc/resolv.conf"),
         "dns_by_ipv6": node.commands.ask("nmcli", "-t", "-e", "no", "-f", "IP6.DNS", "device", "show"),
         "dns_devices": node.commands.ask("nft", "list", "set", "inet", "dns_devices", "asked"),
         "card_users": find_largest_consumers(node, COUNTING_S) if is_low_on_space(node) else [],
@@ -210,7 +210,7 @@ def _choose_addresses_to_request(address: str, in_use: Collection[str]) -> list[
 def _read_card_written_bytes(node: Node) -> int | None:
     """Return the bytes written to the SD card since the boot, or None without a card. The seventh counter is in sectors of
     512 bytes (Documentation/block/stat.rst of Linux)."""
-    counters = (node.read_text("/sys/block/mmcblk0/stat") or "").split()
+    counters = (node.read_if_possible("/sys/block/mmcblk0/stat") or "").split()
     return 512 * int(counters[6]) if len(counters) > 6 else None
 
 
@@ -219,7 +219,7 @@ def _read_security_updates(node: Node) -> Fact | None:
     none."""
     try:
         return {
-            "count": int(node.read_text(SECURITY_UPDATES)),
+            "count": int(node.read_if_possible(SECURITY_UPDATES)),
             "age_s": time.time() - node.locate(SECURITY_UPDATES).stat().st_mtime,
         }
     except (OSError, ValueError):

@@ -101,9 +101,9 @@ def _collect_requested(question: dict[str, list[str]], kind: str, read_fact: Cal
 def _read_system_facts(node: Node, packages: DpkgRecords) -> Fact:
     """Return the host name, distribution, architecture, versions of Python and glibc, state of dpkg, and need for a
     reboot."""
-    os_release = dict(line.split("=", 1) for line in node.read_text("/etc/os-release").splitlines() if "=" in line)
+    os_release = dict(line.split("=", 1) for line in node.read_if_possible("/etc/os-release").splitlines() if "=" in line)
     return {
-        "host_name": node.read_text("/proc/sys/kernel/hostname"),
+        "host_name": node.read_if_possible("/proc/sys/kernel/hostname"),
         "system": os_release.get("ID", "").strip('"'),
         "release": os_release.get("VERSION_CODENAME", "").strip('"'),
         "architecture": packages.architecture,
@@ -126,22 +126,25 @@ def _read_glibc_version() -> str:
 def _read_board_facts(node: Node) -> Fact:
     """Return the machine's model, serial number and machine ID."""
     return {
-        "model": node.read_text("/proc/device-tree/model") or node.read_text("/sys/class/dmi/id/product_name"),
-        "serial": node.read_text("/proc/device-tree/serial-number") or node.read_text("/sys/class/dmi/id/product_serial"),
-        "machine_id": node.read_text("/etc/machine-id"),
+        "model": node.read_if_possible("/proc/device-tree/model") or node.read_if_possible("/sys/class/dmi/id/product_name"),
+        "serial": node.read_if_possible("/proc/device-tree/serial-number")
+        or node.read_if_possible("/sys/class/dmi/id/product_serial"),
+        "machine_id": node.read_if_possible("/etc/machine-id"),
     }
 
 
 def _read_boot_facts(node: Node) -> Fact:
     """Return the boot ID, uptime, clock, memory size and kernel command line."""
-    uptime = node.read_text("/proc/uptime").split()
-    memory = [line.split()[1] for line in node.read_text("/proc/meminfo").splitlines() if line.startswith("MemTotal:")]
+    uptime = node.read_if_possible("/proc/uptime").split()
+    memory = [
+        line.split()[1] for line in node.read_if_possible("/proc/meminfo").splitlines() if line.startswith("MemTotal:")
+    ]
     return {
-        "boot_id": node.read_text("/proc/sys/kernel/random/boot_id"),
+        "boot_id": node.read_if_possible("/proc/sys/kernel/random/boot_id"),
         "uptime_s": float(uptime[0]) if uptime else 0.0,
         "clock_s": time.time(),
         "memory_bytes": int(memory[0]) * 1024 if memory else 0,
-        "command_line": node.read_text("/proc/cmdline"),
+        "command_line": node.read_if_possible("/proc/cmdline"),
     }
 
 
@@ -158,9 +161,9 @@ def _read_root_file_system_facts(node: Node) -> Fact:
 def _read_settings(node: Node) -> Fact:
     """Return the time zone, the locale, whether the clock is synchronised, and the status of cloud-init."""
     zone = _read_link(node.locate("/etc/localtime")) or ""
-    locale = f"{node.read_text('/etc/default/locale')}\n{node.read_text('/etc/locale.conf')}".splitlines()
+    locale = f"{node.read_if_possible('/etc/default/locale')}\n{node.read_if_possible('/etc/locale.conf')}".splitlines()
     return {
-        "time_zone": zone.partition("zoneinfo/")[2] or node.read_text("/etc/timezone"),
+        "time_zone": zone.partition("zoneinfo/")[2] or node.read_if_possible("/etc/timezone"),
         "locale": next((line[len("LANG=") :].strip('"') for line in locale if line.startswith("LANG=")), ""),
         "synchronised": _is_clock_synchronised(node),
         "cloud_init": _read_cloud_init_status(node),
@@ -188,7 +191,7 @@ def _read_cloud_init_status(node: Node) -> str:
     if not node.locate("/run/cloud-init/result.json").exists():
         return "running" if node.locate("/run/cloud-init/enabled").exists() else "not run"
     try:
-        errors = json.loads(node.read_text("/run/cloud-init/result.json"))["v1"]["errors"]
+        errors = json.loads(node.read_if_possible("/run/cloud-init/result.json"))["v1"]["errors"]
     except (ValueError, TypeError, LookupError):
         return "error"
     return "error" if errors else "done"
@@ -225,13 +228,13 @@ def _list_interfaces(node: Node) -> list[Fact]:
 def _read_interface(node: Node, name: str, addresses: Iterable[Fact]) -> Fact:
     """Return a network interface's name, MAC and addresses, and whether it is wireless and up."""
     folder = f"/sys/class/net/{name}"
-    flags = node.read_text(f"{folder}/flags") or "0"
+    flags = node.read_if_possible(f"{folder}/flags") or "0"
     return {
         "name": name,
-        "mac": node.read_text(f"{folder}/address"),
+        "mac": node.read_if_possible(f"{folder}/address"),
         "addresses": [f"{address['local']}/{address['prefixlen']}" for address in addresses if "local" in address],
         "wireless": any(node.locate(f"{folder}/{entry}").exists() for entry in ("wireless", "phy80211")),
-        "up": bool(int(flags, 16) & UP) and node.read_text(f"{folder}/carrier") != "0",
+        "up": bool(int(flags, 16) & UP) and node.read_if_possible(f"{folder}/carrier") != "0",
     }
 
 

@@ -33,7 +33,7 @@ def read_image_layers(node: Node) -> dict[str, dict[str, Any]]:
 def read_image_records(node: Node) -> dict[str, dict[str, Any]]:
     """Return Podman's record of each image, by the image's ID."""
     with suppress(ValueError, TypeError, KeyError):
-        return {image["id"]: image for image in json.loads(node.read_text(f"{STORE}/overlay-images/images.json"))}
+        return {image["id"]: image for image in json.loads(node.read_if_possible(f"{STORE}/overlay-images/images.json"))}
     return {}
 
 
@@ -49,7 +49,7 @@ def list_layers_of(image: Mapping[str, Any], layers: Mapping[str, Mapping[str, A
 
 def read_loading_note(node: Node) -> dict[str, Any]:
     """Return the `image` and the earlier `layers` of an unfinished load, or nothing if the last load has finished."""
-    return dict(json.loads(node.read_text(LOADING) or "{}"))
+    return dict(json.loads(node.read_if_possible(LOADING) or "{}"))
 
 
 def list_stored_layers(node: Node) -> list[str]:

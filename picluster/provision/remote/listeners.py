@@ -18,7 +18,7 @@ def list_listeners(node: Node, ports: Sequence[str]) -> list[dict[str, str]]:
     listeners = []
     for address, port, program, pid in re.findall(r'(\S+):(\d+) +\S+ +users:\(\("(.*?)",pid=(\d+)', sockets):
         if port in ports or "all" in ports:
-            cgroup = node.read_text(f"/proc/{pid}/cgroup")
+            cgroup = node.read_if_possible(f"/proc/{pid}/cgroup")
             rows = (row.split() for row in containers.splitlines() if " " in row)
             names = [row[0] for row in rows if row[1] in cgroup or ("docker" in cgroup and f":{port}->" in "".join(row))]
             unit = "".join(re.findall(r"[^/]+\.service", cgroup)[-1:])

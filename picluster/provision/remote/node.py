@@ -30,11 +30,25 @@ class Node:
         return self._root / path.lstrip("/")
 
     def read_text(self, path: str) -> str:
-        """Return a file's text without white space around it, or an empty string if it cannot be read."""
+        """Return a file's text without white space around it, or an empty string if it is missing. Raises Failure if it
+        cannot be read, so that a failing card never looks like a new one."""
         try:
-            return self.locate(path).read_bytes().decode(errors="replace").strip("\0 \n\t")
+            return self._read_stripped(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return ""
+        except OSError as error:
+            raise Failure(f"{path} cannot be read ({error.strerror}). Check the card: dmesg") from error
+
+    def read_if_possible(self, path: str) -> str:
+        """Like `read_text`, but the text is also empty after an error. This is for diagnoses, repairs and the kernel's
+        files, and never for a decision about data."""
+        try:
+            return self._read_stripped(path)
         except OSError:
             return ""
+
+    def _read_stripped(self, path: str) -> str:
+        return self.locate(path).read_bytes().decode(errors="replace").strip("\0 \n\t")
 
     def state_path(self, name: str) -> Path:
         """Return the path of `name` in picluster's state directory, /var/lib/picluster."""

@@ -114,7 +114,7 @@ def _measure_boot_files(node: Node, folder: str) -> int:
 def _remove_old_kernels(context: StepContext) -> None:
     """Purge the kernel packages that `apt-get autoremove` would remove; apt keeps the running kernel and one more. Other
     packages that it finds needless stay, since the owner may use them."""
-    running_version = re.match(r"[\d.]*", context.node.read_text("/proc/sys/kernel/osrelease"))
+    running_version = re.match(r"[\d.]*", context.node.read_if_possible("/proc/sys/kernel/osrelease"))
     matches = filter(None, map(KERNEL_PACKAGE.match, _run_apt_get(context, "--simulate", "autoremove")))
     if names := [match[1] for match in matches if running_version and match[2] != running_version[0]]:
         _run_apt_get(context, "purge", *names)
@@ -175,7 +175,11 @@ def _find_reason_to_reboot(node: Node) -> str:
         return "a package requires it"
     processes = (f"/proc/{folder.name}" for folder in node.locate("/proc").glob("[0-9]*"))
     names = sorted(
-        {node.read_text(f"{process}/comm") for process in processes if REPLACED.search(node.read_text(f"{process}/maps"))}
+        {
+            node.read_if_possible(f"{process}/comm")
+            for process in processes
+            if REPLACED.search(node.read_if_possible(f"{process}/maps"))
+        }
         - {""}
     )
     return f"outdated code is still running in {', '.join(names[:3])}{' and others' if names[3:] else ''}" if names else ""

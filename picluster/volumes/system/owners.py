@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.provision.remote.edits.copies import read_attribute
 
 NOTE = "user.picluster.owners"
 NOBODY = 65_534
@@ -105,9 +106,9 @@ def _note_accounts(directory: Path, users: IdsByName, groups: IdsByName) -> None
 
 
 def _read_noted_accounts(directory: Path) -> Accounts:
-    """Return the accounts that the last node to use the directory has noted on it, or empty ones."""
-    with suppress(OSError, ValueError):
-        users, groups = json.loads(os.getxattr(directory, NOTE))
+    """Return the accounts that the last node to use the directory has noted on it, or empty ones. Raises OSError."""
+    with suppress(ValueError):
+        users, groups = json.loads(read_attribute(directory, NOTE))
         return Accounts(users, groups)
     return Accounts({}, {})
 

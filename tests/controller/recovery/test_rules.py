@@ -86,6 +86,13 @@ def test_with_which_data_a_service_goes_on(text, record, copies, source, node):
     assert outcome(found(text, record, **copies))[:2] == (source, node)
 
 
+def test_a_copy_that_cannot_be_read_is_not_taken_for_lost():
+    state = found(TEXT, BOTH, pi1=None, pi2=None, pi3=None)
+    assert outcome(state)[0] is BACKUP
+    unreadable = replace(state.nodes["pi1"], unreadable=("diary",))
+    assert outcome(replace(state, nodes={**state.nodes, "pi1": unreadable}))[0] is DataOrigin.UNDECIDED
+
+
 def test_each_source_has_a_case():
     assert {source for *_, source, _ in SOURCES.values()} == set(DataOrigin)
 

@@ -26,7 +26,7 @@ HEADER_BYTES = 16
 
 def read_damage(node: Node) -> dict[str, list[str]]:
     """Return the report, which is empty if the card has not been verified since the boot."""
-    return dict(json.loads(node.read_text(REPORT) or "{}"))
+    return dict(json.loads(node.read_if_possible(REPORT) or "{}"))
 
 
 def is_blank(file: Path) -> bool:

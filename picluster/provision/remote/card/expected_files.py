@@ -19,7 +19,7 @@ OWN_PLACES = re.compile(rf"/etc/systemd/system/.*|/(etc|usr/local)/.*picluster.*
 
 
 def list_expected_files(node: Node) -> set[str]:
-    return set(filter(OWN_PLACES.fullmatch, node.read_text(LIST).split("\n")))
+    return set(filter(OWN_PLACES.fullmatch, node.read_if_possible(LIST).split("\n")))
 
 
 def expect_written_files(node: Node, manifest: Manifest) -> None:

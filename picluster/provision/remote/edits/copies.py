@@ -91,6 +91,16 @@ def find_marked_folder(top: Path) -> Path:
     return top / (name if _parse_snapshot_name(name)[0] > _read_turn(top) else "live")
 
 
+def read_attribute(path: Path, name: str) -> bytes:
+    """Return an extended attribute, which is empty if the path has none. Raises OSError if that cannot be found out."""
+    try:
+        return os.getxattr(path, name)
+    except OSError as error:
+        if error.errno in (errno.ENODATA, errno.ENOTSUP, errno.ENOENT, errno.ENOTDIR, errno.EACCES):
+            return b""
+        raise
+
+
 def list_applied(top: Path) -> list[str]:
     """Return the names of a volume's complete snapshots, the oldest first. Raises OSError. `top` is the volume's top folder;
     if it is missing, the list is empty."""

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import errno
 import fcntl
 import json
 import os
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.edits import earlier_images
+from picluster.provision.remote.edits.copies import read_attribute
 from picluster.provision.remote.edits.places import (
     has_files,
     list_fstab_mounts,
@@ -54,24 +54,17 @@ def inspect_folder(node: Node, path: str) -> dict[str, Any]:
 
 def read_writer_mark(folder: Path) -> str:
     """Return the mark of the version that wrote the folder's data, or an empty string
-    (`picluster.volumes.system.data_versions`)."""
-    try:
-        return os.getxattr(folder, WRITER).decode(errors="replace")
-    except OSError:  # it has none
-        return ""
+    (`picluster.volumes.system.data_versions`). Raises OSError."""
+    return read_attribute(folder, WRITER).decode(errors="replace")
 
 
 def read_folder_mark(folder: Path) -> dict[str, Any]:
     """Return the identity mark in a folder's extended attribute, which is empty if it has none. Raises OSError if that
     cannot be found out."""
     try:
-        return dict(json.loads(os.getxattr(folder, MARK)))
+        return dict(json.loads(read_attribute(folder, MARK)))
     except (ValueError, TypeError):
         return {}
-    except OSError as error:
-        if error.errno in (errno.ENODATA, errno.ENOTSUP, errno.ENOENT, errno.EACCES):
-            return {}
-        raise
 
 
 def write_folder_mark(folder: Path, mark: dict[str, Any]) -> None:

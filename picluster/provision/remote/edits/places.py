@@ -47,8 +47,11 @@ def write_json_note(node: Node, path: str, value: object) -> None:
 
 
 def has_files(folder: Path) -> bool:
-    """Return whether the folder exists and contains anything but the `lost+found` of a new ext4."""
-    return folder.is_dir() and any(file.name != "lost+found" for file in folder.iterdir())
+    """Return whether the folder exists and contains anything but the `lost+found` of a new ext4. Raises OSError."""
+    try:
+        return any(file.name != "lost+found" for file in folder.iterdir())
+    except (FileNotFoundError, NotADirectoryError):
+        return False
 
 
 def locate_in_volume(top: Path, folder: str) -> Path:

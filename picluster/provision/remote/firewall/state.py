@@ -20,7 +20,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
     own, foreign = split_ruleset(node.commands.ask("nft", "--terse", "list", "ruleset"))
     if foreign is None or any(map(FILTERS.search, foreign)):  # nft cannot show all that iptables has written
         foreign = [*(foreign or ()), *(node.commands.ask("iptables-save") or "").splitlines()]
-    if node.read_text("/proc/net/ip_tables_names"):  # without this test, the program would load its kernel module
+    if node.read_if_possible("/proc/net/ip_tables_names"):  # without this test, the program would load its kernel module
         foreign += (node.commands.ask("iptables-legacy-save") or "").splitlines()
     diverting = [*filter(FILTERS.search, own), *filter(TRANSLATES.search, (*own, *foreign))]
     state = {
@@ -54,16 +54,18 @@ def list_ports(rule: str, address: str) -> Iterator[dict[str, int]]:
 
 
 def list_bound_udp_ports(node: Node) -> list[int]:
-    lines = (line for name in ("udp", "udp6") for line in node.read_text(f"/proc/net/{name}").splitlines()[1:])
+    lines = (line for name in ("udp", "udp6") for line in node.read_if_possible(f"/proc/net/{name}").splitlines()[1:])
     return sorted({int(line.split()[1].rpartition(":")[2], 16) for line in lines})
 
 
 def read_ufw(node: Node) -> dict[str, Any] | None:
     """Read ufw's files, since `ufw status` is translated and takes a second on a Pi. Return None if it is disabled."""
-    if not re.search(r"""(?mi)^ENABLED=["']?yes""", node.read_text("/etc/ufw/ufw.conf")):
+    if not re.search(r"""(?mi)^ENABLED=["']?yes""", node.read_if_possible("/etc/ufw/ufw.conf")):
         return None
-    lines = node.read_text("/etc/ufw/user.rules").splitlines()
+    lines = node.read_if_possible("/etc/ufw/user.rules").splitlines()
     return {
         "rules": [line[len(UFW_RULE) :] for line in lines if line.startswith(UFW_RULE)],
-        "accepts_by_default": bool(re.search(r'(?mi)^DEFAULT_INPUT_POLICY="?ACCEPT', node.read_text("/etc/default/ufw"))),
+        "accepts_by_default": bool(
+            re.search(r'(?mi)^DEFAULT_INPUT_POLICY="?ACCEPT', node.read_if_possible("/etc/default/ufw"))
+        ),
     }

@@ -78,7 +78,7 @@ def describe_dpkg_lock_holder(node: Node) -> str:
     for path in LOCKS:
         pid = _find_lock_holder(node, path)
         if pid is not None:
-            name = node.read_text(f"/proc/{pid}/comm") if pid > 0 else ""
+            name = node.read_if_possible(f"/proc/{pid}/comm") if pid > 0 else ""
             return f"{name or 'a program'} (process {pid})" if pid > 0 else "a program outside this container"
     return ""
 

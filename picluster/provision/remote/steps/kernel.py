@@ -32,7 +32,7 @@ def lacks_module(node: Node, name: str) -> bool:
     """Return whether the kernel neither has this module built in nor can load it (man 5 modules.dep). This is False if
     nobody can tell: in a container, or after an update that has removed the files of the running kernel."""
     folder = f"/lib/modules/{os.uname().release}"
-    module_lists = "".join(node.read_text(f"{folder}/{file}") for file in ("modules.dep", "modules.builtin"))
+    module_lists = "".join(node.read_if_possible(f"{folder}/{file}") for file in ("modules.dep", "modules.builtin"))
     return bool(module_lists) and f"/{name}.ko" not in module_lists and not node.locate(f"/sys/module/{name}").exists()
 
 
