@@ -34,9 +34,11 @@ from picluster.controller.edits.requests import (
     SwitchVolumes,
 )
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
+from picluster.controller.edits.volume_room import explain_unmeasured_folders
 from picluster.core.app_marks import AppPlace
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running_services
 from picluster.provision.nodes.calls import send, send_quietly
@@ -53,6 +55,9 @@ RECORD_S = 30.0
 PARTS = frozenset({"agent", "services"})
 """The parts of a plan that bring the inventory and the services."""
 REFUSED = "this edit was refused, so no node was changed"
+NOT_APPLIED = "The edit was not applied, and the data has not moved"
+AGENTS_S = 15.0
+"""How long agents may take to answer. They may have just restarted."""
 
 
 class InventoryFolder(Protocol):
@@ -154,7 +159,8 @@ class EditGuard:
                 self._now, planned, lambda names: self._fetch_holdings(names)[0], self._run_step, self.who
             )
             return Plan(nodes, (*self.verdict.notices, *dict.fromkeys(self.notes.describe_missing_data())))
-        return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), self.verdict.refusals)
+        refusals = tuple(explain_unmeasured_folders(self._now, refusal) for refusal in self.verdict.refusals)
+        return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), refusals)
 
     def begin(self) -> bool:
         """Write the nodes' notes on data and awaited apps, stop the services that the edit affects, and move their data.
@@ -297,13 +303,19 @@ class EditGuard:
         services = [
             service for service in (*situation.installed_services, *self.inventory.services) if service.name in verdict.stops
         ]
+        installed = {service.name for service in situation.installed_services}
         try:
-            stopped_by_hand = self._list_stopped_services() & {service.name for service in situation.installed_services}
-            self._stopped = tuple(name for name in verdict.stops if name in self._stopped or name not in stopped_by_hand)
+            stopped_by_hand = self._list_stopped_services(installed.intersection(verdict.stops) - {*self._stopped})
+        except ControlError as error:
+            consequence = NOT_APPLIED if is_first_attempt else self._describe_unfinished_edit()
+            raise ProvisionError(f"{error}\n{consequence}") from error
+        self._stopped = tuple(name for name in verdict.stops if name not in stopped_by_hand)
+        try:
             # The journal comes first, so that the next run knows what to start if this one is interrupted.
             journal = Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts)
             self._run_step(verdict.nodes, lambda _node: HoldUnits(self.who, journal))
-            self._start_or_stop_services("stop", verdict.stops[::-1])
+            if installed.intersection(verdict.stops):
+                self._start_or_stop_services("stop", verdict.stops[::-1])
             self._run_step(verdict.nodes, lambda _node: HoldUnits(self.who, journal, [service.unit for service in services]))
             self._recheck_verdict(situation)
             if verdict.carries:
@@ -313,16 +325,18 @@ class EditGuard:
             with suppress(PiclusterError):  # then the next run finds the journal
                 if is_first_attempt:
                     self._release_services(is_applied=False)
-                    consequence = "The edit was not applied, and the data has not moved"
+                    consequence = NOT_APPLIED
             raise ProvisionError(f"{error}\n{consequence}") from error
 
     def _recheck_verdict(self, before: EditSituation) -> None:
         """Ask the nodes again, and raise ProvisionError if the edit is refused now, or if the data has moved since the
         plan."""
         holdings_by_node = self._fetch_holdings(before.seen, before.seen)[0]
-        verdict = judge_edit(replace(before, seen=holdings_by_node, changeable=before.changeable & {*holdings_by_node}))
+        situation = replace(before, seen=holdings_by_node, changeable=before.changeable & {*holdings_by_node})
+        verdict = judge_edit(situation)
         if verdict.refusals:
-            raise ProvisionError(f"{verdict.refusals[0].reason}. {verdict.refusals[0].way}")
+            refusal = explain_unmeasured_folders(situation, verdict.refusals[0])
+            raise ProvisionError(f"{refusal.reason}. {refusal.way}")
         if verdict.carries != self.verdict.carries:
             raise ProvisionError("the data has moved since the plan was made. Run picluster up again")
 
@@ -350,6 +364,8 @@ class EditGuard:
             )
             return ReleaseUnits(self.who, [service.unit for service in local_services if is_applied])
 
+        if self._stopped:
+            self._await_snapshot()  # without the journal, no later run would start them
         for first_start in self.verdict.first_starts if is_applied else ():
             bring_address(self._connect_to_agents(self.verdict.nodes), first_start.address, first_start.node)
         try:
@@ -357,24 +373,31 @@ class EditGuard:
         finally:  # a node that has kept its journal starts nothing, and may never return to tell what was stopped
             self._start_or_stop_services("start", self._stopped)
 
-    def _list_stopped_services(self) -> set[str]:
-        """Return the services that the agents report as stopped on purpose; none if no agent answers."""
-        with suppress(ControlError):  # without an agent nothing runs
-            return {
-                view.name for view in self._connect_to_agents(self.verdict.nodes).fetch_snapshot().services if view.stopped
-            }
-        return set()
+    def _list_stopped_services(self, names: Collection[str]) -> set[str]:
+        """Return those of the services that are stopped on purpose. Raises ControlError if no agent tells."""
+        views = self._await_snapshot().services if names else ()
+        return {view.name for view in views if view.stopped and view.name in names}
+
+    def _await_snapshot(self) -> ClusterSnapshot:
+        """Return the cluster's state from an agent of the edit's nodes. Raises ControlError if all stay silent."""
+        agents = self._connect_to_agents(self.verdict.nodes)
+        for _ in agents.make_wait(AGENTS_S):
+            with suppress(ControlError):
+                return agents.fetch_snapshot()
+        try:
+            return agents.fetch_snapshot()
+        except ControlError as error:
+            raise ControlError(f"it is unknown which services run or are stopped: {error}. See picluster doctor") from error
 
     def _start_or_stop_services(self, action: str, names: Sequence[str]) -> None:
         """Start or stop the services through the agents, so that these do not take it for a failure.
 
-        Raises ControlError if the agents refuse, or if `services run` still uses the data. Does nothing if no agent answers.
+        Raises ControlError if the agents refuse or are silent, or if `services run` still uses the data.
         """
-        agents = self._connect_to_agents(self.verdict.nodes)
-        try:
-            snapshot = agents.fetch_snapshot()
-        except ControlError:
+        if not names:
             return
+        agents = self._connect_to_agents(self.verdict.nodes)
+        snapshot = self._await_snapshot()
         present_services = {view.name for view in snapshot.services if not view.absence}
         if action == "stop":
             refuse_while_ending(snapshot, present_services.intersection(names))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from picluster.controller.edits.findings import RefusalCode
 from picluster.controller.edits.holdings import EditSituation
@@ -64,3 +65,12 @@ def estimate_card_bytes(volume: Volume, node: str, data_bytes: int) -> int:
             round(data_bytes / USABLE_FRACTION) + CARD_RESERVE_BYTES + (APP_RESERVE_BYTES if node in volume.nodes[1:] else 0)
         )
     return volume.reserved_mb * MEGABYTE
+
+
+def explain_unmeasured_folders(situation: EditSituation, refusal: Refusal) -> Refusal:
+    """Add to a refusal for lack of room that a size in it may be an upper limit."""
+    folders = [f"{path} on {node}" for node, holdings in situation.seen.items() for path in holdings.unmeasured]
+    if refusal.code is not RefusalCode.NO_ROOM or not folders:
+        return refusal
+    unknown = f"Measuring {' and '.join(folders)} failed or took too long, so all data on that disk was counted"
+    return replace(refusal, reason=f"{refusal.reason}. {unknown}", way=f"Try again, since that may be faster. {refusal.way}")

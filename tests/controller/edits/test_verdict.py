@@ -2,7 +2,10 @@
 
 import json
 import os
+from contextlib import suppress
 from dataclasses import replace
+from itertools import count
+from math import inf
 from pathlib import Path
 
 import pytest
@@ -12,11 +15,12 @@ from picluster.controller.edits.findings import RefusalCode
 from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.errors import ProvisionError
+from picluster.errors import ControlError, ProvisionError
 from picluster.provision.plan_text import describe_plan
+from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.edits import holdings
 from tests.controller.agents import KEY, Agents
-from tests.controller.edits.house import PLACE, App, House, parsed
+from tests.controller.edits.house import PLACE, App, House, Pi, parsed
 from tests.provision.remote.stage import Pretended, everything
 
 pytestmark = pytest.mark.slow
@@ -155,6 +159,44 @@ def test_no_data_is_written_over(house_with):
     assert "Move those files out of /srv/data" in refused(house, RefusalCode.PATH_IN_USE, path="")
     house.pis["pi1"].at("/srv/data").rename(house.pis["pi1"].at("/srv/old"))
     applied(house, path="")
+
+
+@pytest.mark.parametrize(("disk_bytes", "fits"), [(5_000_000, True), (900_000_000_000, False)])
+def test_a_folder_that_cannot_be_measured_counts_with_its_whole_disk(house_with, monkeypatch, disk_bytes, fits):
+    house = house_with(PLAIN)
+    real_run = Pi.run
+
+    def run(pi, *words, **options):
+        if words[0] == "du":
+            raise CommandFailed(words, "timed out", ())
+        return real_run(pi, *words, **options)
+
+    monkeypatch.setattr(Pi, "run", run)
+    monkeypatch.setattr(holdings, "_measure_file_system", lambda _node, _path: disk_bytes)
+    refusals = house.edit(path="/srv/new").refusals
+    assert [(one.code, "took too long" in one.reason) for one in refusals] == [(RefusalCode.NO_ROOM, True)] * (not fits)
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize("silences", [2, inf])
+def test_silent_agents_never_change_whether_an_app_runs(house_with, monkeypatch, is_stopped, silences):
+    house = house_with()
+    real_snapshot = House.snapshot
+    for answers in range(8):
+        house.ask(None, {"do": "stop-service" if is_stopped else "start-service", "service": "app"})
+        questions = count()
+
+        def snapshot(house, questions=questions, answers=answers):
+            if answers <= next(questions) < answers + silences:
+                raise ControlError("no agent answers")
+            return real_snapshot(house)
+
+        edited = replace(house.app, volume=f"files{answers}")
+        with monkeypatch.context() as patch, suppress(ProvisionError):
+            patch.setattr(House, "snapshot", snapshot)
+            house.up(edited)
+        assert house.up(edited).refusals == ()
+        assert bool(house.runs_on) is not is_stopped, f"silent after {answers} answers"
 
 
 def test_a_move_needs_room(house_with):
