@@ -234,7 +234,7 @@ class PlayedPi:
             return lambda *names: str(self.node.locate(find_path(*names)))
 
         for name, value, *modules in (
-            ("time", self.clock, actions, data, trial_unit, units, updater),
+            ("time", self.clock, actions, agent_calls, data, trial_unit, units, updater),
             ("capture", self._capture, programs, trial_unit),
             ("ask", self._ask_agent, agent_calls, updater),
             ("fetch_local_status", self._report_status, agent_calls),

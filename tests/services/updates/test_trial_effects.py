@@ -3,6 +3,7 @@
 import fcntl
 import os
 import shutil
+from contextlib import nullcontext
 from dataclasses import replace
 from math import inf
 from pathlib import Path
@@ -70,12 +71,12 @@ def test_a_version_that_works_stays_after_one_restart_and_its_watch(pi):
         "it crashes": (CRASHES, True, 2),
         "it crashes late": (Behaviour(crashes_s=14), True, 14),
         "it never answers": (Behaviour(answers_s=inf), True, 20),
-        "no agent runs": (CRASHES, False, 2),
+        "the agent ends meanwhile": (CRASHES, False, 2),
     },
 )
 def test_a_version_that_fails_is_undone_with_its_data(pi, behaviour, has_agent, back_s):
     pi.behaviours["wiki", "new"] = behaviour
-    pi.has_agent = has_agent
+    pi.after(0.1, lambda: setattr(pi, "has_agent", has_agent))
     pi.journal.append((pi.clock.time() - 5, "wiki.service", "from before the trial"))
     result = pi.update()
     assert (result.verdict, result.is_down, len(result.notes)) == (Verdict.UNDONE, False, 1)
@@ -83,8 +84,21 @@ def test_a_version_that_fails_is_undone_with_its_data(pi, behaviour, has_agent, 
     assert any(result.reason in line for line in pi.progress)
     assert back_s < pi.clock.passed_s < back_s + 4
     assert (pi.starts, pi.kept_data, pi.events) == (NEW_THEN_OLD, ["old", "old new"], ["undone"] * has_agent)
+    pi.wait(0 if has_agent else 60)  # the hold of the address runs out
     assert_settled(pi, "old", "old")
     assert pi.send(LAST_UPDATE) is None
+
+
+@cases("silent_s, starts", {"it restarts": (10, [("wiki", "new", "old")]), "it stays silent": (inf, [])})
+def test_a_trial_starts_no_service_of_which_it_is_unknown_whether_the_owner_has_stopped_it(pi_with, silent_s, starts):
+    pi = pi_with(app("wiki", "jobs"))
+    pi.stopped.add("jobs")
+    pi.units["jobs"].state = "inactive dead"
+    pi.has_agent = False
+    pi.after(silent_s, lambda: setattr(pi, "has_agent", True))
+    with nullcontext() if starts else pytest.raises(ProvisionError, match="does not respond"):
+        pi.update(names=("wiki", "jobs"))
+    assert pi.starts == starts
 
 
 def test_the_address_is_free_to_leave_if_the_earlier_version_fails_too(pi):
@@ -218,6 +232,18 @@ def test_new_settings_are_staged_tried_and_undone_in_one_request(pi, with_data):
     pi.hand_over(with_data=with_data)
     assert pi.attempt(stage=True).verdict is Verdict.UNDONE
     assert_settled(pi, "old", "old" if with_data else "old new old")
+
+
+def test_a_trial_that_is_killed_while_the_agent_is_silent_restarts_only_what_runs(pi_with):
+    pi = pi_with(app("wiki", "jobs"))
+    pi.stopped.add("jobs")
+    pi.units["jobs"].state = "inactive dead"
+    pi.after(4, lambda: setattr(pi, "has_agent", False))
+    pi.after(5, pi.kill_trial)
+    with pytest.raises(ProvisionError):
+        pi.update(names=("wiki", "jobs"))
+    pi.wait(2)
+    assert pi.starts == NEW_THEN_OLD
 
 
 def test_a_trial_that_is_killed_is_undone_without_the_controller(pi):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -18,21 +19,35 @@ from picluster.services.updates.system.units import (
 from picluster.volumes.system.service_leases import lease_end_ns
 
 AGENT = Path("/run/picluster")
+AGENT_S = 30.0
+POLL_S = 0.2
 HOLD_S = 60
 """The agent keeps the address on this node for this long after each poll."""
 ADDRESS_LEFT = "its address left the node during the trial"
 
 
-def fetch_service_views() -> tuple[ServiceView, ...]:
-    """Return the services as the agent sees them; none if it does not answer."""
+def fetch_service_views() -> tuple[ServiceView, ...] | None:
+    """Return the services as the agent sees them, or None if it does not answer."""
     with suppress(ControlError):
         return fetch_local_status(AGENT).cluster.services
-    return ()
+    return None
+
+
+def await_service_views() -> tuple[ServiceView, ...]:
+    """Return the services as the agent sees them. It may be restarting. Raises ProvisionError if it stays silent."""
+    deadline_s = time.monotonic() + AGENT_S
+    while (views := fetch_service_views()) is None:
+        if time.monotonic() > deadline_s:
+            raise ProvisionError(
+                "its agent does not respond, so it is unknown which services are stopped. See picluster doctor"
+            )
+        time.sleep(POLL_S)
+    return views
 
 
 def fetch_container_names(app: str) -> set[str]:
-    """Return the names of the app's containers that this node's agent knows."""
-    return {view.name for view in fetch_service_views() if view.app == app}
+    """Return the names of the app's containers that this node's agent knows. Raises ProvisionError if it stays silent."""
+    return {view.name for view in await_service_views() if view.app == app}
 
 
 def has_executor_taken_up(names: Collection[str]) -> bool:
@@ -40,7 +55,7 @@ def has_executor_taken_up(names: Collection[str]) -> bool:
     idle_states = (ServiceState.STOPPED, ServiceState.MISSING)
     return set(names) <= {
         view.name
-        for view in fetch_service_views()
+        for view in fetch_service_views() or ()
         if view.stopped or any(report.state not in idle_states for report in view.nodes)
     }
 

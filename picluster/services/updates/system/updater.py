@@ -35,7 +35,9 @@ from picluster.services.updates.record import DataState, Phase, Side, TrialOptio
 from picluster.services.updates.system.agent_calls import (
     ADDRESS_LEFT,
     AGENT,
+    AGENT_S,
     HOLD_S,
+    await_service_views,
     fetch_container_names,
     fetch_service_views,
     has_executor_taken_up,
@@ -66,7 +68,6 @@ SHORT_WATCH_S = 3
 """The seconds for which a new version is watched after a reload, and on nodes after the first."""
 CRASHES_IN_AN_UNDO = 2
 QUIET_S = 900.0
-AGENT_S = 30.0
 EXECUTOR_S = 10.0
 """A container that the executor has not taken up by then cannot start here, which the trial finds out."""
 POLL_S = 0.2
@@ -189,9 +190,10 @@ class Updater:
         update = self._files.read_open_update(update_id)
         if update is None or update.phase is not Phase.STAGED:
             raise ProvisionError("no update is staged here; run picluster up again")
-        views = fetch_service_views()
+        is_running = any(read_unit_state(unit).is_active for unit in update.units)
+        views = await_service_views() if is_running else fetch_service_views() or ()
         services = _exclude_stopped(list_update_services(update), views)
-        earlier = _list_earlier_services(update, services)
+        earlier = _list_earlier_services(update, services, views)
         # A rollback is also for a service that has failed.
         is_held = update.data_from and earlier and earlier[0].run is RunMode.ONCE and not renew_hold_and_check_lease(earlier)
         if not services or not (is_held or any(read_unit_state(service.unit).is_active for service in earlier)):
@@ -223,7 +225,10 @@ class Updater:
         with self._files.runtime_path("trial").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             bystanders = _find_bystanders(update, services, views)
-            result = self._run_trial(update, changed if reloads else services, bystanders, options, reloads=reloads)
+            tried = changed if reloads else services
+            result = self._run_trial(
+                update, tried, _list_earlier_services(update, tried, views), bystanders, options, reloads=reloads
+            )
         return replace(result, notes=(*notes, *result.notes), unsaved=unsaved)
 
     def _back_up(self, services: Sequence[Service], paths: Collection[str]) -> str:
@@ -239,15 +244,20 @@ class Updater:
 
     def recover(self) -> None:
         """Restart the group's services if the trial's process has ended without a verdict. Their start undoes the
-        update."""
+        update. Without an agent, only those that run are known not to be stopped on purpose."""
         update = self._files.read_open_update()
         if update is not None and update.phase is Phase.TRIAL:
-            agent_parts = fetch_container_names(update.app) if update.app else None
+            views = fetch_service_views()
             services_by_name = {
-                service.name: service for service in (*list_update_services(update), *_list_earlier_services(update, ()))
+                service.name: service
+                for service in (*list_update_services(update), *_list_earlier_services(update, (), views or ()))
             }
-            unstopped = _exclude_stopped([*services_by_name.values()], fetch_service_views())
-            restart_services([service for service in unstopped if agent_parts is None or service.name in agent_parts])
+            services = [*services_by_name.values()]
+            if views is None:
+                restart_services([service for service in services if read_unit_state(service.unit).is_active])
+                return
+            known = {view.name for view in views if view.app == update.app}
+            restart_services([part for part in _exclude_stopped(services, views) if not update.app or part.name in known])
 
     def _rehearse(self, update: UpdateRecord) -> TrialResult:
         """Run the new version on a snapshot of the data, and return the result. An error becomes the verdict `IDLE` with a
@@ -264,6 +274,7 @@ class Updater:
         self,
         update: UpdateRecord,
         services: Sequence[Service],
+        earlier: Sequence[Service],
         bystanders: Sequence[Service],
         options: TrialOptions,
         *,
@@ -272,16 +283,16 @@ class Updater:
         """Restart or reload the services in the new version, and watch them. Commit the update if they work, or else undo
         it.
 
-        The `bystanders` are the app's other containers, which have to go on working. Raises ProvisionError if there is no
-        verdict, as when the address has left this node. With `reloads`, the units are reloaded instead of restarted, and
-        watched only briefly.
+        `earlier` are the services of the old version, and the `bystanders` are the app's other containers, which have to go
+        on working. Raises ProvisionError if there is no verdict, as when the address has left this node. With `reloads`, the
+        units are reloaded instead of restarted, and watched only briefly.
         """
         is_short = reloads or not options.first
         update = replace(update, phase=Phase.TRIAL, proven_s=time.time())
         is_saved = all(volume.saved for volume in update.volumes)
         progress = StartProgress(self._report_progress, [volume.path for volume in update.volumes], is_saved=is_saved)
         judged = _exclude_services(services, update.excused)
-        earlier_services = _exclude_services(_list_earlier_services(update, services), update.excused)
+        earlier_services = _exclude_services(earlier, update.excused)
         running = self._files.list_running_versions(update)
         trials = create_trials(judged, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads, running=running)
         undo_trials = create_trials(_take_ports(earlier_services, running), StartProgress(self._report_progress, ()), 0)
@@ -315,9 +326,7 @@ class Updater:
                 Verdict.PROVEN, notes=(*_describe_unchecked_ports(trials.values()), *dict.fromkeys(seed_notes))
             )
         lines = read_last_log_lines(unit or services[0].unit, update.proven_s)
-        notes, problem = self._undo(
-            _list_earlier_services(update, services) if update.app else services, bystanders, undo_trials, reason
-        )
+        notes, problem = self._undo(earlier if update.app else services, bystanders, undo_trials, reason)
         notes += [f"the earlier version does not work either: {problem}"] if problem else []
         self._announce_outcome(update, f"was rolled back: {reason}", is_undone=True)
         if reason == ADDRESS_LEFT or (
@@ -453,13 +462,13 @@ def _delete_replaced_layers(services: Iterable[Service]) -> None:
                     shutil.rmtree(layer)
 
 
-def _list_earlier_services(update: UpdateRecord, services: Sequence[Service]) -> list[Service]:
+def _list_earlier_services(update: UpdateRecord, services: Sequence[Service], views: Sequence[ServiceView]) -> list[Service]:
     """Return these services with their settings from before the update, as far as those are known.
 
     If the update exchanges an app's containers, return those that the app had, without any that the owner has stopped.
     """
     if update.app:
-        return _exclude_stopped(list_update_services(update, update.inventory_before), fetch_service_views())
+        return _exclude_stopped(list_update_services(update, update.inventory_before), views)
     earlier_by_name: dict[str, Service] = {}
     with suppress(PiclusterError):
         earlier_by_name = {service.name: service for service in list_update_services(update, update.inventory_before)}
@@ -505,7 +514,7 @@ def _judge_bystanders(bystanders: Sequence[Service], services: Sequence[Service]
     A broken one first gets a restart, since it may only have lost its connection to one of the restarted `services`.
     """
     before = {service.name: True for service in bystanders}
-    now = observe_containers(view for view in (fetch_service_views() if bystanders else ()) if view.name in before)
+    now = observe_containers(view for view in ((bystanders and fetch_service_views()) or ()) if view.name in before)
     comparison = compare_containers(before, now)
     if comparison.works:
         return "", ""
