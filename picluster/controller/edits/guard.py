@@ -315,7 +315,7 @@ class EditGuard:
             journal = Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts)
             self._run_step(verdict.nodes, lambda _node: HoldUnits(self.who, journal))
             if installed.intersection(verdict.stops):
-                self._start_or_stop_services("stop", verdict.stops[::-1])
+                self._start_or_stop_services("stop", verdict.stops[::-1], self._await_snapshot())
             self._run_step(verdict.nodes, lambda _node: HoldUnits(self.who, journal, [service.unit for service in services]))
             self._recheck_verdict(situation)
             if verdict.carries:
@@ -364,14 +364,14 @@ class EditGuard:
             )
             return ReleaseUnits(self.who, [service.unit for service in local_services if is_applied])
 
-        if self._stopped:
-            self._await_snapshot()  # without the journal, no later run would start them
+        snapshot = self._await_snapshot() if self._stopped else None  # without the journal, no later run would start them
         for first_start in self.verdict.first_starts if is_applied else ():
             bring_address(self._connect_to_agents(self.verdict.nodes), first_start.address, first_start.node)
         try:
             self._run_step(self.verdict.nodes, build_release_request)
         finally:  # a node that has kept its journal starts nothing, and may never return to tell what was stopped
-            self._start_or_stop_services("start", self._stopped)
+            if snapshot:
+                self._start_or_stop_services("start", self._stopped, snapshot)
 
     def _list_stopped_services(self, names: Collection[str]) -> set[str]:
         """Return those of the services that are stopped on purpose. Raises ControlError if no agent tells."""
@@ -389,15 +389,12 @@ class EditGuard:
         except ControlError as error:
             raise ControlError(f"it is unknown which services run or are stopped: {error}. See picluster doctor") from error
 
-    def _start_or_stop_services(self, action: str, names: Sequence[str]) -> None:
+    def _start_or_stop_services(self, action: str, names: Sequence[str], snapshot: ClusterSnapshot) -> None:
         """Start or stop the services through the agents, so that these do not take it for a failure.
 
         Raises ControlError if the agents refuse or are silent, or if `services run` still uses the data.
         """
-        if not names:
-            return
         agents = self._connect_to_agents(self.verdict.nodes)
-        snapshot = self._await_snapshot()
         present_services = {view.name for view in snapshot.services if not view.absence}
         if action == "stop":
             refuse_while_ending(snapshot, present_services.intersection(names))
