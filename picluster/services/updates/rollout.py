@@ -36,6 +36,7 @@ ANSWER_S = 300.0
 MOVING_S = 60.0
 TRIAL_S = 30_000.0
 """The seconds for which the controller waits for a trial. The node has its own limits, from the inventory."""
+UNSAVED_ADVICE = "Make a backup possible. To go on without a way back, give picluster up or rollback --without-backup"
 
 
 @dataclass(slots=True)
@@ -77,7 +78,7 @@ class UpdateOutcome:
 class Rollout:
     """Stages, tries and concludes updates on the nodes. Methods raise ProvisionError if a node fails.
 
-    `confirm` asks the owner a question.
+    `confirm` asks the owner whether a trial may run on data that cannot be rolled back.
     """
 
     def __init__(
@@ -86,7 +87,7 @@ class Rollout:
         inventory: Inventory,
         who: str,
         pause: Callable[[float], None],
-        confirm: Callable[[str], bool] = lambda _question: True,
+        confirm: Callable[[str], bool] = lambda _question: False,
     ) -> None:
         self._pool = pool
         self._inventory = inventory
@@ -150,7 +151,7 @@ class Rollout:
             if result.verdict is Verdict.UNSAVED:
                 risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy and has no backup: {result.reason}"
                 if not self._confirm(f"{risk}. If the new version fails, this data cannot be rolled back. Continue?"):
-                    outcome.failure = f"{outcome.subject} is unchanged because {risk}"
+                    outcome.failure = f"{outcome.subject} is unchanged because {risk}\n{UNSAVED_ADVICE}"
                     break
                 options = replace(options, unsaved=True)
                 result = self._run_trial(group, name, outcome, options)

@@ -98,6 +98,7 @@ def test_the_owner_decides_about_data_that_has_no_way_back(agrees, last):
     ending = decided(ONCE, {"pi2": unsaved}, calls, agrees=agrees)
     assert ("pi2 try rehearse unsaved first" in calls, calls[-1].endswith(last)) == (agrees, True)
     assert ("/srv/films on pi2 is too large to copy" in ending.failure) is not agrees
+    assert ("--without-backup" in ending.failure) is not agrees
 
 
 def test_a_rollback_with_data_that_no_node_has_tried_changes_nothing():
@@ -123,5 +124,5 @@ def test_what_follows_from_each_verdict(verdict):
     calls, result = [], TrialResult(verdict, "why", unsaved=("/srv/films",) if verdict is Verdict.UNSAVED else ())
     ending = decided(ONCE, {"pi2": {"result": to_plain(result)}}, calls, agrees=False)
     assert {f"pi1 finish {side}", f"pi3 finish {side}"} <= set(calls)
-    assert (ending.is_undone, ending.failure.removesuffix(": why")) == (is_undone, failure)
+    assert (ending.is_undone, ending.failure.partition(": why")[0]) == (is_undone, failure)
     assert set(ending.updated) == set(NODES if side == "new" else ())
