@@ -26,8 +26,6 @@ from picluster.services.name_service.name_records import is_pihole
 SCHEMES = {"http": 80, "https": 443}
 DNS_PORT = 53
 FIRST_RANDOM_PORT = 32_768
-MAX_PORTS = 16
-"""The largest number of ports that are tried for one container, which may have a whole range."""
 NON_HTTP_PORTS = frozenset((53, 139, 445, 502, 514, 601, 1883, 2003, 3306, 5432, 5672, 6379, 6638, 8883, 9100, 11211, 27017))
 """Nothing is sent to these ports. Valkey would log a request as an attack, and a printer would print it."""
 ADDRESS = re.compile(r"[\d.]+|.*:.*")
@@ -97,7 +95,7 @@ class Move:
                 replaced_mounts=_list_seeded_mounts(moving_part.service),
                 fixed_mounts=_list_fixed_mounts(moving_part.service, self.inventory) if self.to_docker else (),
             )
-            entrances += list(self._list_published_ports(part, ports[part]))[:MAX_PORTS]
+            entrances += self._list_published_ports(part, ports[part])
         without_data = frozenset(part.app for part, moving_part in self.parts.items() if moving_part.app.without)
         reachable = tuple(entrance for entrance in entrances if entrance.old.host and entrance.new.host)
         return Questions(questions, reachable, without_data, needs_each_scheme=not self.to_docker)
@@ -155,7 +153,7 @@ class Move:
                 yield mount.target
 
     def _choose_ports(self, part: Part, first_look: Observation) -> list[tuple[int, str]]:
-        """Return (port, protocol) for at most `MAX_PORTS` ports at which the container has to listen after the move too.
+        """Return (port, protocol) for the ports at which the container has to listen after the move too.
 
         These are the declared ports at which it listens now. Other ports may be chosen anew at each start, so they count
         only if there is no declared one.
@@ -166,7 +164,7 @@ class Move:
         declared = {(port.inside, port.protocol) for port in (*moving_part.container.ports, *moving_part.service.ports)}
         declared |= {(number, "tcp") for number in moving_part.container.exposed}
         fixed = {(number, protocol) for number, protocol in listening if protocol == "tcp" and number < FIRST_RANDOM_PORT}
-        return sorted(listening & declared or fixed)[:MAX_PORTS]
+        return sorted(listening & declared or fixed)
 
     def _list_named_links(
         self, part: Part, ports: Mapping[Part, Sequence[tuple[int, str]]], first_look: Observation
