@@ -27,6 +27,8 @@ Digests = Mapping[str, str]
 
 UPDATE_ADVICE = "Bring this copy and its secrets up to date. To undo those changes instead, run: picluster up --overwrite"
 BACKUP_PASSWORD = "the backup password"  # noqa: S105  the name of a setting
+AUTHORITY = "the certificate authority"
+"""The start of a setting's name, which its domain follows."""
 MOST_COPIES = 32
 """How many names of copies the nodes remember, since each CI job may have another. A forgotten copy has its own record."""
 
@@ -90,6 +92,8 @@ class LocalCopy:
     """Stands for the record that came with the secrets, the same in each CI job. Empty if this copy wrote `last`."""
     is_last_foreign: bool = False
     """Whether `last` is missing, or was written by another copy or another CI job."""
+    waiting: frozenset[str] = frozenset()
+    """The files and images that the run leaves as the nodes have them, as those of other apps in `up NAME`."""
 
     def choose_newest(self, on_nodes: Iterable[AppliedSettings]) -> AppliedSettings:
         """Return the newest record. Two copies may have used one number, each while other nodes were off.
@@ -120,8 +124,8 @@ class LocalCopy:
         is_in_record = self.last.digests.get(name) == installed
         if self.own.get(name) == installed or (is_in_record and not self.is_last_foreign):
             return True
-        if name == BACKUP_PASSWORD:
-            return False  # a copy that lacks it makes a new one, which opens no backup
+        if name == BACKUP_PASSWORD or name.startswith(AUTHORITY):
+            return False  # a copy that lacks it makes a new one, which opens no backup, or which no device trusts
         was_here = changed <= newest.copies.get(self.name, -1)
         if self._goes_back(name, newest):
             return was_here and self.is_last_foreign  # an old record of its own means that the folder is from a backup
@@ -147,8 +151,13 @@ class LocalCopy:
 
     def list_undone_subjects(self, newest: AppliedSettings) -> list[str]:
         """Return the sections and files whose unseen settings this run would undo."""
-        undone = (name for name in self.list_unseen(newest) if self.asked.digests.get(name) != newest.digests.get(name))
+        result = self._predict_digests(newest)
+        undone = (name for name in self.list_unseen(newest) if result.get(name) != newest.digests.get(name))
         return list(dict.fromkeys(map(_subject_of, undone)))
+
+    def _predict_digests(self, newest: AppliedSettings) -> Digests:
+        """Return what the nodes would have after this run."""
+        return _take_over(self.asked.digests, newest.digests, self.waiting)
 
     def describe_undoing(self, newest: AppliedSettings) -> str:
         """Return what stops this run, or "" if it may continue."""
@@ -165,8 +174,9 @@ class LocalCopy:
 
     def build_records(self, newest: AppliedSettings) -> tuple[AppliedSettings, AppliedSettings]:
         """Return what the nodes and this copy store for this run."""
-        unseen = [] if self.if_outdated is IfOutdated.OVERWRITE else self.list_unseen(newest)
-        digests = _take_over(self.asked.digests, newest.digests, unseen)
+        is_overwriting = self.if_outdated is IfOutdated.OVERWRITE
+        unseen = [name for name in self.list_unseen(newest) if name in self.waiting or not is_overwriting]
+        digests = _take_over(self._predict_digests(newest), newest.digests, unseen)
         author = newest if unseen else self.asked
         for_nodes = newest if digests == newest.digests else _record_change(newest, author, digests)
         if not unseen:

@@ -7,16 +7,17 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.plan.commands.local_copy import APPLIED, LocalFolder
 from picluster.core.system.files import create_file
 from picluster.errors import ProvisionError
 from picluster.failover.wire import Keyring
-from picluster.provision.node_context import BackupMaterial, Material
+from picluster.provision.node_context import BackupMaterial, Material, SourceFile
 from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
-from picluster.services.install.service_files import read_service_files
+from picluster.services.install.service_files import ServiceFiles, read_service_files
 from picluster.sites.commands.site_certificates import prepare_certificates
 from tests.controller.edits.house import NAMES, App, House, parsed
 from tests.support.seeds import seeds
@@ -31,6 +32,7 @@ files = { "/etc/tool.conf" = "tool.conf" }
 secrets = { "/etc/tool.users" = "users" }
 """
 EXTRA = '[services.extra]\nunit = "extra.service"\nrun = "everywhere"\n'
+NO_FILES = InstalledFiles()
 
 
 class Desk:
@@ -49,14 +51,17 @@ class Desk:
         (self.folder / name).write_text(text)
         (self.folder / name).chmod(0o600)
 
-    def up(self, if_outdated=IfOutdated.STOP, *, installing=None, **options):
+    def up(self, if_outdated=IfOutdated.STOP, *, installing=None, files_of_pis=NO_FILES, names=None, **options):
         """Returns the reason of the refusal. `installing` is what `up NAME` has merged."""
         app, path = installing or self.app, self.folder / "home.toml"
         secrets = open_secrets(path)
         files = read_service_files(parsed(app.text), path, secrets)
         material = Material(b"", app.text.encode(), "", {}, "", service_files=files.files, service_secrets=files.secrets)
         material = replace(material, backup=BackupMaterial(password=self.password))
-        folder = LocalFolder(secrets, parsed(app.text), self.app.text.encode(), material, lambda: self.images, if_outdated)
+        own_text = self.app.text.encode()
+        folder = LocalFolder(
+            secrets, parsed(app.text), own_text, material, lambda: self.images, if_outdated, files_of_pis, names
+        )
         return "".join(refusal.reason for refusal in self.house.up(app, folder=folder, **options).refusals)
 
 
@@ -126,9 +131,66 @@ def test_a_deleted_user_of_a_site_does_not_come_back(desks):
         return desk.up()
 
     anna, ben = desks
-    assert allow(anna, "owner", "guest") == allow(ben, "owner", "guest") == "", "each has its own certificates"
+    assert allow(anna, "owner", "guest") == ""
+    shutil.copytree(anna.folder / "home.secrets/authority", ben.folder / "home.secrets/authority")
+    assert allow(ben, "owner", "guest") == "", "each has its own certificates"
     assert allow(anna, "owner") == ""
     assert ben.up().endswith("would change the secret sites/family.users.cfg")
+
+
+def add_site(desk):
+    desk.edit(more=TOOL + '[sites]\naddress = "other"\n[sites."scanner.home"]\nto = "192.0.2.9:80"\n')
+    (desk.folder / "home.toml").write_text(desk.app.text)
+    prepare_certificates(desk.folder / "home.toml", parsed(desk.app.text), print)
+    return desk.up()
+
+
+def test_only_a_copy_that_has_had_the_certificate_authority_may_replace_it(desks):
+    anna, ben = desks
+    assert add_site(anna) == ""
+    for _ in range(2):
+        assert add_site(ben).endswith("would change the certificate authority of .home")
+    for folder in ("authority", "sites"):  # as after a theft of the key
+        shutil.rmtree(anna.folder / "home.secrets" / folder)
+    assert add_site(anna) == ""
+    shutil.copytree(anna.folder, ben.folder, dirs_exist_ok=True)
+    assert add_site(ben) == ""
+
+
+KEEPING_RUNS = {
+    "up app": {"names": ["app"]},
+    "up app --overwrite": {"names": ["app"], "if_outdated": IfOutdated.OVERWRITE},
+    "another verb": {
+        "files_of_pis": InstalledFiles(
+            ServiceFiles({"tool.conf": SourceFile(b"1", 0o600)}, {"users": b"owner guest"}), apps=("tool",)
+        )
+    },
+}
+
+
+@pytest.mark.parametrize("run", KEEPING_RUNS)
+def test_an_edit_that_waits_does_not_count_as_applied(desks, run):
+    anna, ben = desks
+    anna.write("tool.conf", "2")
+    anna.write("home.secrets/users", "owner")
+    assert (anna.up(**KEEPING_RUNS[run]), ben.up()) == ("", "")
+    assert anna.up() == ""
+    assert ben.up().endswith("would change the file /etc/tool.conf of tool, the secret users")
+
+
+@pytest.mark.parametrize("run", ["up app", "up app --overwrite"])
+def test_a_run_that_leaves_a_file_alone_leaves_the_copy_outdated(desks, run):
+    anna, ben = desks
+    anna.write("tool.conf", "2")
+    assert (anna.up(), ben.up(**KEEPING_RUNS[run])) == ("", "")
+    assert ben.up().endswith("would change the file /etc/tool.conf of tool")
+
+
+def test_an_image_that_waits_does_not_count_as_applied(desks):
+    anna, ben = desks
+    waiting = InstalledFiles(images=dict(anna.images), apps=("app",))
+    anna.images["docker.io/example/app:1"] = "sha256:2"
+    assert (anna.up(files_of_pis=waiting), ben.up()) == ("", "")
 
 
 def test_a_repair_continues_from_an_old_copy(desks):

@@ -12,12 +12,14 @@ import tarfile
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict, field, replace
 from pathlib import Path
 
+from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.edits.guard import ANSWER_S, record_settings
 from picluster.controller.edits.outdated_copies import (
+    AUTHORITY,
     BACKUP_PASSWORD,
     UPDATE_ADVICE,
     AppliedSettings,
@@ -42,11 +44,13 @@ from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import PRIVATE, Secrets
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.install.service_files import seed_name
-from picluster.sites.certificates.page import SERVED
+from picluster.sites.certificates.domains import PRIVATE_DOMAINS
+from picluster.sites.certificates.page import SERVED, name_root_file
 
 APPLIED = "applied.json"
 RECEIVERS = "notify.json"
 CLUSTER_KEY = "the cluster key"
+PEM_START = b"-----BEGIN"
 DERIVED_SECRETS = re.compile(rf"{SERVED}/.*|sites/.*(?<!\.users\.cfg)")
 """Each copy makes these by itself, such as certificates. The lists of users are the owner's."""
 
@@ -60,30 +64,49 @@ class LocalFolder:
     material: Material
     get_pinned_images: Callable[[], Mapping[str, str]]
     if_outdated: IfOutdated
+    installed_files: InstalledFiles = field(default_factory=InstalledFiles)
+    """What the run installs in place of the owner's edited files."""
+    only: Collection[str] | None = None
+    """If this is given, other services keep the files and images that they have."""
 
     def read(self) -> LocalCopy:
-        files = _digest_files(self.secrets, self._list_files())
-        own = {**_digest_text(self.own_text), **files}
-        asked = _describe_run({**_digest_text(self.material.inventory_text), **files})
-        return replace(_read_copy(self.secrets), own=own, asked=asked, if_outdated=self.if_outdated)
+        pinned = self.get_pinned_images()
+        own_files = _digest_files(self.secrets, self._list_files(self.material, pinned, None))
+        run_files = own_files
+        if self.only is not None or self.installed_files.apps:
+            material = self.installed_files.merge_into(self.material)
+            run_pins = {**pinned, **self.installed_files.images}
+            run_files = _digest_files(self.secrets, self._list_files(material, run_pins, self.only))
+        return replace(
+            _read_copy(self.secrets),
+            own={**_digest_text(self.own_text), **own_files},
+            asked=_describe_run({**_digest_text(self.material.inventory_text), **run_files}),
+            waiting=frozenset(own_files.keys() - run_files.keys()),
+            if_outdated=self.if_outdated,
+        )
 
     def store(self, applied: AppliedSettings) -> None:
         _store_last(self.secrets, applied)
 
-    def _list_files(self) -> Iterator[tuple[str, bytes]]:
-        files = self.material.service_files
-        pinned = self.get_pinned_images()
-        yield CLUSTER_KEY, self.material.cluster_key
+    def _list_files(
+        self, material: Material, pinned: Mapping[str, str], only: Collection[str] | None
+    ) -> Iterator[tuple[str, bytes]]:
+        files = material.service_files
+        yield CLUSTER_KEY, material.cluster_key
         yield f"the receivers in {RECEIVERS}", _read_secret(self.secrets, RECEIVERS)
-        if self.material.backup.password:
-            yield BACKUP_PASSWORD, self.material.backup.password
-        for service in self.inventory.services:
+        if material.backup.password:
+            yield BACKUP_PASSWORD, material.backup.password
+        for domain in PRIVATE_DOMAINS:
+            root = material.service_secrets.get(f"{SERVED}/{name_root_file(domain)}", b"")
+            if root.startswith(PEM_START):  # a domain that needs no authority has a placeholder
+                yield f"{AUTHORITY} of .{domain}", root
+        for service in (service for service in self.inventory.services if only is None or service.name in only):
             for path, name in service.files:
                 if name in files:
                     yield f"the file {path} of {service.name}", files[name].content
             for _, name in service.secrets:
-                if name in self.material.service_secrets and not DERIVED_SECRETS.fullmatch(name):
-                    yield f"the secret {name}", self.material.service_secrets[name]
+                if name in material.service_secrets and not DERIVED_SECRETS.fullmatch(name):
+                    yield f"the secret {name}", material.service_secrets[name]
             for seed in service.seeds:
                 if (archive := files.get(seed_name(seed))) and archive.content:
                     yield f"the files in {seed.volume}/{seed.path}", _read_names_and_contents(archive.content)
