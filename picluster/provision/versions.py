@@ -197,6 +197,8 @@ class VersionChange:
     """The services that get a part which they had before."""
     has_other_layout: bool = False
     """Whether an app gets other containers or folders, so that all of it takes part."""
+    harmless_returns: tuple[str, ...] = ()
+    """Those of `goes_back` that put no older program on data: files, settings, and the images of apps without data."""
 
 
 def stamp_name(service: str) -> str:

@@ -49,6 +49,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, split_inventory_and_names
 from picluster.provision.commands.chosen_nodes import LimitOption, split_names
 from picluster.provision.commands.early_login import EarlyConnector, log_in_early
+from picluster.services.updates.commands.consent import WithoutBackupOption
 
 if TYPE_CHECKING:
     from picluster.provision.commands.ssh_session import Session
@@ -73,6 +74,7 @@ class UpOptions(
     YesOption,
     OwnMachineOption,
     AcceptDifferencesOption,
+    WithoutBackupOption,
 ):
     targets: tuple[str, ...] = words(
         "NAME", completes=Completion.INVENTORIES, help="an inventory, or what to deploy (default: all apps and services)"
@@ -103,6 +105,9 @@ class UpOptions(
     )
     no_rehearsal: bool = flag("--no-rehearsal", help="skip testing new versions on a copy; do not wait for rehearsals")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
+    allow_older_image: bool = flag(
+        "--allow-older-image", help="go back to an earlier image although a later one wrote the data; not implied by --yes"
+    )
     overwrite: bool = flag(
         "--overwrite", help="undo changes applied from another copy of the inventory; not implied by --yes"
     )
@@ -154,6 +159,8 @@ def _set_up(options: UpOptions, path: Path, app_names: Sequence[str], connector:
         own_machine=options.own_machine,
         allow_downgrade=options.allow_downgrade,
         accept_differences=options.accept_differences,
+        allow_older_image=options.allow_older_image,
+        without_backup=options.without_backup,
         rehearses=not options.no_rehearsal,
         undoes=not options.no_undo,
         if_outdated=IfOutdated.OVERWRITE if options.overwrite else IfOutdated.STOP,

@@ -56,7 +56,7 @@ from picluster.provision.facts import Facts
 from picluster.provision.firewall.commands.offer import FirewallOffer
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send, send_quietly
-from picluster.provision.plan import Plan
+from picluster.provision.plan import Plan, list_older_images_on_data
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.provision.steps import Blob
@@ -64,6 +64,7 @@ from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.system.image_registry import layer_directory
 from picluster.services.system.node_images import NodeImages
+from picluster.services.updates.commands.consent import confirm_irreversible
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import Rollout
 from picluster.services.updates.update import UpdateContext
@@ -148,6 +149,8 @@ class UpSettings:
     own_machine: str | None = None
     allow_downgrade: bool = False
     accept_differences: bool = False
+    allow_older_image: bool = False
+    without_backup: bool = False
     rehearses: bool = True
     undoes: bool = True
     """Whether an update that fails is taken back."""
@@ -231,6 +234,12 @@ class UpRun:
             self._show_warnings()
             if self._settings.dry_run:
                 return UpRound(survey.plan)
+            if self._settings.yes and (older := self._list_unconfirmed_older_images(survey.plan)):
+                raise PiclusterError(
+                    f"nothing was done, because {' and '.join(older)} would go back to an earlier version on newer data. "
+                    "To go back with the data, use picluster services rollback. To keep the newer data, run: "
+                    "picluster up --allow-older-image"
+                )
             if self._erasure.ask(planned.inventory, survey.facts):
                 continue
             if not self._confirm_plan(survey):
@@ -464,6 +473,8 @@ class UpRun:
             material,
             lambda: self._images.notes,
             self._settings.if_outdated,
+            self._settings.installed_files,
+            self._list_updated_services(inventory) if self._names else None,
         )
         edits = EditGuard(
             inventory,
@@ -492,17 +503,21 @@ class UpRun:
         if not self._settings.undoes:
             return None
         rollout = Rollout(self._session.pool, inventory, identify_controller(), time.sleep, self._confirm)
-        named_services = [service.name for name in self._names for service in services_named(inventory, name)]
-        named_services += [service.name for service in inventory.services if service.generated_files and self._names]
+        only = self._list_updated_services(inventory) if self._settings.keeps_versions else None
         return Updates(
-            UpdatePlanner(inventory.services, named_services if self._settings.keeps_versions else None),
+            UpdatePlanner(inventory.services, only),
             UpdateContext(rollout, new_update_id(), self._settings.rehearses, self._images.pin_earlier_image),
         )
 
+    def _list_updated_services(self, inventory: Inventory) -> list[str]:
+        """Return the services of the named apps, and those that follow them, such as the reverse proxy."""
+        named = [service.name for name in self._names for service in services_named(inventory, name)]
+        return named + [service.name for service in inventory.services if service.generated_files and self._names]
+
     def _confirm(self, question: str) -> bool:
-        """End the progress display, ask a yes-or-no question, and return the answer. `--yes` answers it."""
+        """End the progress display, and return whether a trial may run on data that cannot be rolled back."""
         self._session.watcher.clear_display()
-        return confirm(question, yes=self._settings.yes)
+        return confirm_irreversible(question, has_flag=self._settings.without_backup, yes=self._settings.yes)
 
     def _prepare_material(self, inventory: Inventory, content: bytes) -> Material:
         material = prepare_material(
@@ -537,22 +552,34 @@ class UpRun:
     def _confirm_plan(self, survey: Survey) -> bool:
         """Ask the user to confirm the changes and reboots, and return the answer. Without any, return True and ask nothing.
 
-        Taking services back and rebooting this machine each have their own question. `--yes` answers all but the one about
-        this machine.
+        Taking services back and rebooting this machine each have their own question. `--yes` agrees neither to an older
+        image on newer data, nor to the reboot of this machine.
         """
         plans = [node for node in survey.plan.nodes if not node.problem]
         changed = summarize_node_names([node.node for node in plans if node.steps])
         rebooted = summarize_node_names([node.node for node in plans if node.needs_reboot and self._settings.reboot])
         actions = [f"apply this to {changed}"] if changed else []
         actions += [f"reboot {rebooted} one at a time"] if rebooted else []
-        if (going_back := " and ".join(survey.plan.reverted_services)) and not confirm(
-            f"Roll back {going_back}?", yes=self._settings.yes
-        ):
+        if not self._confirm_reverts(survey.plan):
             return False
         if actions and not confirm(f"{' and '.join(actions).capitalize()}?", yes=self._settings.yes):
             return False
         names = [node.node for node in plans if node.needs_reboot and self._settings.reboot]
         return not names or confirm_own_machine(self._session.inventory, names, self._settings.own_machine, "reboot")
+
+    def _confirm_reverts(self, plan: Plan) -> bool:
+        if not plan.reverted_services:
+            return True
+        question = f"Roll back {' and '.join(plan.reverted_services)}?"
+        if self._list_unconfirmed_older_images(plan):
+            return confirm_irreversible(question, has_flag=False, yes=self._settings.yes)
+        return confirm(question, yes=self._settings.yes)
+
+    def _list_unconfirmed_older_images(self, plan: Plan) -> list[str]:
+        """A recovery that keeps the versions makes no trial, and nodes start no older image on data without one."""
+        settings = self._settings
+        is_agreed = settings.allow_older_image or (settings.is_recovery and settings.keeps_versions)
+        return [] if is_agreed else list_older_images_on_data(plan)
 
     def _conclude_dry_run(self, plan: Plan) -> int:
         """Print the plan if JSON is wanted, and return the exit code: 0 if no node has a problem, 2 if all have one,

@@ -97,16 +97,17 @@ class GroupVersion:
             for name in wanted_parts.keys() - installed.keys():
                 if leftover_parts := stamps[name].parts_of(name):  # it was removed, and has left its stamp and its data
                     untried_images |= _select_image_parts(wanted_parts[name] - leftover_parts)
-        goes_back = self._name_returning_parts(
-            (new_parts | untried_images) & {*recorded.earlier, *_read_earlier_images(facts)}
-        )
+        returning = (new_parts | untried_images) & {*recorded.earlier, *_read_earlier_images(facts)}
+        goes_back = self._name_returning_parts(returning)
+        has_data = any(service.mounted_volumes for service in (*self.group.services, *self.group.outside))
+        harmless = self._name_returning_parts(returning - _select_image_parts(returning) if has_data else returning)
         yield Change(
             self.part,
             f"version of {self.group.app_name}",
             "differs" if recorded.parts else "is not recorded",
             make_version_stamps(new.stamp),
             meaning=". ".join(_describe_risks(goes_back, untried_images)),
-            version=VersionChange(old, new, changed, goes_back, has_other_layout),
+            version=VersionChange(old, new, changed, goes_back, has_other_layout, harmless),
         )
 
     def _plan_ports(self, stamps: Mapping[str, Version], recorded: Version) -> Iterator[Change]:

@@ -16,7 +16,7 @@ from picluster.inventory import load
 from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, SourceFile
-from picluster.provision.plan import Plan
+from picluster.provision.plan import Plan, list_older_images_on_data
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
 from picluster.services.commands.rollback import describe_unrestored_data
 from picluster.services.containers.install import image_marker_path
@@ -230,6 +230,20 @@ def test_a_new_node_has_the_version_of_one_that_was_updated_and_one_that_was_off
     first, second = version_for(BOOKWORM), version_for(installed(COPIED), conf=b"a new password\n")
     assert version_for(BOOKWORM, conf=b"a new password\n").digest == second.digest
     assert (first.number < second.number, first.digest in second.replaces, first.replaces) == (True, True, ())
+
+
+@pytest.mark.parametrize(
+    ("text", "older"), [(NOTES, ["notes (image)"]), (NOTES.replace('volumes = ["notes:/data"]', ""), [])]
+)
+def test_only_an_earlier_image_on_data_needs_more_than_yes(text, older):
+    plan = planned(text, installed(text, installed(text), "2"), "1")[1]
+    assert (plan.reverted_services, list_older_images_on_data(plan)) == (["notes (image)"], older)
+
+
+def test_an_earlier_setting_needs_only_yes():
+    edited = NOTES + 'environment = { COLOUR = "green" }\n'
+    plan = planned(NOTES, installed(edited, installed(NOTES)))[1]
+    assert (len(plan.reverted_services), list_older_images_on_data(plan)) == (1, [])
 
 
 def test_a_computer_with_an_earlier_image_is_told_so_also_if_it_brings_a_new_file():
