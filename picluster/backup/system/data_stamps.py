@@ -66,10 +66,9 @@ class DataStamps:
             ),
             VolumeContent(""),
         )
-        is_writer = InstalledVersion.from_mark(read_version_mark(self._node.locate(volume.path))).digest in (
-            "",
-            installed.digest,
-        )
+        with _translate_mark_errors():
+            writer = InstalledVersion.from_mark(read_version_mark(self._node.locate(volume.path)))
+        is_writer = writer.digest in ("", installed.digest)
         images = installed.images if is_writer else last_content.images
         learned_images = (
             entry.split()[1]

@@ -15,7 +15,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
 from picluster.errors import DataElsewhereError
 from picluster.provision import versions
-from picluster.provision.remote.edits.copies import find_marked_folder
+from picluster.provision.remote.edits.copies import find_marked_folder, read_attribute
 from picluster.provision.versions import CONSENT, OFFERED_SUFFIX, Version, stamp_name
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE
@@ -27,11 +27,11 @@ _parse_version = lru_cache(maxsize=128)(Version.from_stamp_text)
 
 
 def read_version_mark(folder: Path) -> str:
-    """Return the mark that names the version which wrote a folder's data, or an empty string if it has none."""
-    try:
-        return os.getxattr(folder, MARK).decode(errors="replace")
-    except OSError:
-        return ""
+    """Return the mark that names the version which wrote a folder's data, or an empty string if it has none.
+
+    Raises OSError if that cannot be found out, since any version may use data without a mark.
+    """
+    return read_attribute(folder, MARK).decode(errors="replace")
 
 
 def installed_version(service: str, stamps: Path = STAMPS) -> Version:
