@@ -111,3 +111,9 @@ def test_a_machine_behind_a_tunnel_is_only_observed_from_within(tmp_path):
     questions = move.choose_questions(FIRST_LOOK)
     assert (questions.entrances, questions.parts[WEB].ports) == ((), {(8080, "tcp")})
     assert [finding.subject for finding in move.list_unprovable_routes()] == ["news.home"]
+
+
+def test_every_port_of_a_container_is_compared(tmp_path):
+    ports = range(5000, 5040)
+    parts = plan_move(tmp_path).choose_questions(Observation({WEB: listen(8080), DB: listen(*ports)})).parts
+    assert {link.port for link in parts[WEB].links if link.host == "db"} == {0, *ports}
