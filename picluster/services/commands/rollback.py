@@ -7,6 +7,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from picluster.agent.clients.agents import holder_of
@@ -32,6 +33,7 @@ from picluster.provision.node_context import list_planned_services
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.service_options import ServiceArgument
+from picluster.services.updates.commands.consent import WithoutBackupOption, confirm_irreversible
 from picluster.services.updates.last_update import LastUpdate
 from picluster.services.updates.requests import GetLastUpdate, SetContainers, StageRollback
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
@@ -48,7 +50,7 @@ def new_update_id() -> str:
     return time.strftime("%Y-%m-%d-%H%M%S")
 
 
-class RollbackOptions(ServiceArgument, YesOption, DryRunOption, JsonOption):
+class RollbackOptions(ServiceArgument, YesOption, DryRunOption, JsonOption, WithoutBackupOption):
     keep_data: bool = flag(
         "--keep-data", help="restore the previous version, but keep the current data (default: roll the data back too)"
     )
@@ -66,9 +68,8 @@ def run(options: RollbackOptions) -> int:
         lock_cluster(path, "rollback"),
         open_session(path, inventory, choose_watcher(inventory.nodes, quiet=options.json)) as session,
     ):
-        rollout = Rollout(
-            session.pool, inventory, identify_controller(), time.sleep, lambda question: confirm(question, yes=options.yes)
-        )
+        confirm_unsaved = partial(confirm_irreversible, has_flag=options.without_backup, yes=options.yes)
+        rollout = Rollout(session.pool, inventory, identify_controller(), time.sleep, confirm_unsaved)
         active_nodes, updates, other_nodes = _fetch_last_update(
             rollout, inventory, whole_group, options.service, service_names
         )
