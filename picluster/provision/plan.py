@@ -199,10 +199,3 @@ def _node_as_json(node: NodePlan) -> dict[str, object]:
         for change in node.changes
     ]
     return {"node": node.node, "problem": node.problem, "notes": list(node.notes), "changes": changes}
-
-
-def list_older_images_on_data(plan: Plan) -> list[str]:
-    """Return those of the plan's `reverted_services` that would run an earlier image on data which a later one wrote."""
-    versions = (change.version for node in plan.nodes for change in node.changes if change.version)
-    harmless = {name for version in versions for name in version.harmless_returns}
-    return [name for name in plan.reverted_services if name not in harmless]

@@ -198,7 +198,8 @@ class VersionChange:
     has_other_layout: bool = False
     """Whether an app gets other containers or folders, so that all of it takes part."""
     harmless_returns: tuple[str, ...] = ()
-    """Those of `goes_back` that put no older program on data: files, settings, and the images of apps without data."""
+    """Those of `goes_back` that put no older program on data: files, settings, the images of apps without data, and those
+    that a rollback has taken back."""
 
 
 def stamp_name(service: str) -> str:

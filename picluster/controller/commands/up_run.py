@@ -31,6 +31,7 @@ from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.plan.new_apps import describe_new_apps, find_new_apps
 from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.node_planner import Images, NodePlanner
+from picluster.controller.plan.older_images import list_older_images_on_data
 from picluster.controller.plan.parts import PARTS
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report
@@ -56,7 +57,7 @@ from picluster.provision.facts import Facts
 from picluster.provision.firewall.commands.offer import FirewallOffer
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send, send_quietly
-from picluster.provision.plan import Plan, list_older_images_on_data
+from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.provision.steps import Blob
@@ -234,7 +235,7 @@ class UpRun:
             self._show_warnings()
             if self._settings.dry_run:
                 return UpRound(survey.plan)
-            if self._settings.yes and (older := self._list_unconfirmed_older_images(survey.plan)):
+            if self._settings.yes and (older := self._list_unconfirmed_older_images(survey)):
                 raise PiclusterError(
                     f"nothing was done, because {' and '.join(older)} would go back to an earlier version on newer data. "
                     "To go back with the data, use picluster services rollback. To keep the newer data, run: "
@@ -560,26 +561,26 @@ class UpRun:
         rebooted = summarize_node_names([node.node for node in plans if node.needs_reboot and self._settings.reboot])
         actions = [f"apply this to {changed}"] if changed else []
         actions += [f"reboot {rebooted} one at a time"] if rebooted else []
-        if not self._confirm_reverts(survey.plan):
+        if not self._confirm_reverts(survey):
             return False
         if actions and not confirm(f"{' and '.join(actions).capitalize()}?", yes=self._settings.yes):
             return False
         names = [node.node for node in plans if node.needs_reboot and self._settings.reboot]
         return not names or confirm_own_machine(self._session.inventory, names, self._settings.own_machine, "reboot")
 
-    def _confirm_reverts(self, plan: Plan) -> bool:
-        if not plan.reverted_services:
+    def _confirm_reverts(self, survey: Survey) -> bool:
+        if not survey.plan.reverted_services:
             return True
-        question = f"Roll back {' and '.join(plan.reverted_services)}?"
-        if self._list_unconfirmed_older_images(plan):
+        question = f"Roll back {' and '.join(survey.plan.reverted_services)}?"
+        if self._list_unconfirmed_older_images(survey):
             return confirm_irreversible(question, has_flag=False, yes=self._settings.yes)
         return confirm(question, yes=self._settings.yes)
 
-    def _list_unconfirmed_older_images(self, plan: Plan) -> list[str]:
+    def _list_unconfirmed_older_images(self, survey: Survey) -> list[str]:
         """A recovery that keeps the versions makes no trial, and nodes start no older image on data without one."""
         settings = self._settings
         is_agreed = settings.allow_older_image or (settings.is_recovery and settings.keeps_versions)
-        return [] if is_agreed else list_older_images_on_data(plan)
+        return [] if is_agreed else list_older_images_on_data(survey)
 
     def _conclude_dry_run(self, plan: Plan) -> int:
         """Print the plan if JSON is wanted, and return the exit code: 0 if no node has a problem, 2 if all have one,

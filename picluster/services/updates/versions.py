@@ -100,7 +100,8 @@ class GroupVersion:
         returning = (new_parts | untried_images) & {*recorded.earlier, *_read_earlier_images(facts)}
         goes_back = self._name_returning_parts(returning)
         has_data = any(service.mounted_volumes for service in (*self.group.services, *self.group.outside))
-        harmless = self._name_returning_parts(returning - _select_image_parts(returning) if has_data else returning)
+        older_images = _select_image_parts(returning) - _find_undone_images(recorded) if has_data else set()
+        harmless = self._name_returning_parts(returning - older_images)
         yield Change(
             self.part,
             f"version of {self.group.app_name}",
@@ -288,6 +289,13 @@ def _make_parts(service: Service, image: str | None, files: Mapping[str, tuple[s
 
 def _select_image_parts(parts: Iterable[VersionPart]) -> set[VersionPart]:
     return {part for part in parts if part.kind is PartKind.IMAGE}
+
+
+def _find_undone_images(version: Version) -> set[VersionPart]:
+    """Return the images that a rollback has taken back, which first came after the present ones."""
+    ages = {part: age for age, part in enumerate(version.earlier)}
+    present = {part.service: ages.get(part, 0) for part in _select_image_parts(version.parts)}
+    return {part for part in _select_image_parts(ages) if ages[part] < present.get(part.service, 0)}
 
 
 def _sort_parts(by_service: Mapping[str, Iterable[VersionPart]]) -> tuple[VersionPart, ...]:

@@ -12,12 +12,15 @@ import pytest
 
 from picluster.agent.install.agent import INVENTORY as INSTALLED
 from picluster.controller.plan.node_planner import build_node_plan
+from picluster.controller.plan.older_images import list_older_images_on_data
+from picluster.controller.plan.up import Survey
 from picluster.inventory import load
 from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, SourceFile
-from picluster.provision.plan import Plan, list_older_images_on_data
+from picluster.provision.plan import Plan
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
+from picluster.provision.versions import Version
 from picluster.services.commands.rollback import describe_unrestored_data
 from picluster.services.containers.install import image_marker_path
 from picluster.services.system.reported_version import read_reported_version
@@ -237,13 +240,44 @@ def test_a_new_node_has_the_version_of_one_that_was_updated_and_one_that_was_off
 )
 def test_only_an_earlier_image_on_data_needs_more_than_yes(text, older):
     plan = planned(text, installed(text, installed(text), "2"), "1")[1]
-    assert (plan.reverted_services, list_older_images_on_data(plan)) == (["notes (image)"], older)
+    assert (plan.reverted_services, list_older_images_on_data(Survey({}, plan))) == (["notes (image)"], older)
 
 
 def test_an_earlier_setting_needs_only_yes():
     edited = NOTES + 'environment = { COLOUR = "green" }\n'
     plan = planned(NOTES, installed(edited, installed(NOTES)))[1]
-    assert (len(plan.reverted_services), list_older_images_on_data(plan)) == (1, [])
+    assert (len(plan.reverted_services), list_older_images_on_data(Survey({}, plan))) == (1, [])
+
+
+def read_version(facts):
+    return Version.from_stamp_text(facts.stamps["version-notes"])
+
+
+def rolled_back(facts, before):
+    present = read_version(facts)
+    version = replace(read_version(before), number=present.number + 1, earlier=(*present.parts, *present.earlier))
+    return replace(before, stamps={**before.stamps, "version-notes": version.record_predecessors(present).to_stamp_text()})
+
+
+def list_older_images(facts, image, other_node=BOOKWORM):
+    plan = planned(NOTES, facts, image)[1]
+    assert plan.reverted_services == ["notes (image)"]
+    return list_older_images_on_data(Survey({"pi1": facts, "pi2": other_node}, plan))
+
+
+def test_yes_is_enough_to_repeat_an_update_after_its_rollback():
+    first = installed(NOTES)
+    second = installed(NOTES, first, "2")
+    back = rolled_back(second, first)
+    assert list_older_images(back, "2") == []
+    assert list_older_images(rolled_back(back, second), "1") == ["notes (image)"]
+
+
+def test_yes_is_enough_for_a_node_that_has_missed_a_rollback():
+    first = installed(NOTES)
+    second = installed(NOTES, first, "2")
+    assert list_older_images(second, "1", other_node=rolled_back(second, first)) == []
+    assert list_older_images(second, "1", other_node=first) == ["notes (image)"], "the other one has missed the update"
 
 
 def test_a_computer_with_an_earlier_image_is_told_so_also_if_it_brings_a_new_file():
