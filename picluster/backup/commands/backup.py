@@ -55,7 +55,10 @@ class BackupOptions(InventoryOption, PlaceOptions):
     new_repository: bool = flag(
         "--new-repository", exclusive="action", help="create an empty repository if the previous one is gone"
     )
-    yes: bool = flag("-y", "--yes", help="with --repair: delete damaged versions without asking")
+    yes: bool = flag("-y", "--yes", help="with --repair: ask nothing, and keep versions that are still damaged")
+    delete_damaged: bool = flag(
+        "--delete-damaged", help="with --repair: permanently delete versions that are still damaged; not implied by --yes"
+    )
     step: str | None = option("--step", help="")
     delete_replaced: str | None = option("--delete-replaced", exclusive="action", help="")
     json: bool = flag("--json", help="print everything as JSON")
@@ -79,7 +82,13 @@ def run(options: BackupOptions) -> int:
         from picluster.backup.commands.repair import repair_repositories  # noqa: PLC0415  as above
 
         return repair_repositories(
-            options.inventory, options.step, here=options.here, also=options.also, yes=options.yes, as_json=options.json
+            options.inventory,
+            options.step,
+            here=options.here,
+            also=options.also,
+            yes=options.yes,
+            deletes=options.delete_damaged,
+            as_json=options.json,
         )
     if options.delete_replaced:  # `services kept --delete` asks a node for this
         open_chosen_repositories(also=options.also)[0].job.delete_replaced_data(options.delete_replaced)

@@ -23,27 +23,27 @@ if TYPE_CHECKING:  # nodes have no SSH library
 
 
 def repair_repositories(
-    inventory_path: Path | None, only_step: str | None, *, here: bool, also: bool, yes: bool, as_json: bool
+    inventory_path: Path | None, only_step: str | None, *, here: bool, also: bool, yes: bool, deletes: bool, as_json: bool
 ) -> int:
     """Repair the repositories, from the controller or with `here` from this node alone, and return the exit code.
 
     With `only_step`, which the controller passes to a node, take just that step here and print its report as JSON. With
-    `also`, only the second repository is repaired. Versions that remain damaged are deleted after a question, which `yes`
-    skips.
+    `also`, only the second repository is repaired. Versions that remain damaged are deleted with `deletes`, or after a
+    question. With `yes` alone, they stay.
     """
     if only_step:
         print(json.dumps(to_plain(take_step_here(only_step, also=also))), flush=True)
         return 0
     if here:
         return _run_repair_steps(
-            lambda step: [take_step_here(step, also=also)], _describe_newest_here, yes=yes, as_json=as_json
+            lambda step: [take_step_here(step, also=also)], _describe_newest_here, yes=yes, deletes=deletes, as_json=as_json
         )
     from picluster.backup.commands.over_ssh import connect_to_data_nodes  # noqa: PLC0415  SSH is loaded where it is wanted
 
     with connect_to_data_nodes(inventory_path, ()) as data_nodes:
         describe_newest = partial(describe_newest_backup, data_nodes.pool, data_nodes.inventory)
         return _run_repair_steps(
-            partial(take_step_over_ssh, data_nodes, also=also), describe_newest, yes=yes, as_json=as_json
+            partial(take_step_over_ssh, data_nodes, also=also), describe_newest, yes=yes, deletes=deletes, as_json=as_json
         )
 
 
@@ -59,12 +59,17 @@ def _describe_newest_here(name: str) -> str:
 
 
 def _run_repair_steps(
-    take_step: Callable[[str], list[RepairReport]], describe_newest: Callable[[str], str], *, yes: bool, as_json: bool
+    take_step: Callable[[str], list[RepairReport]],
+    describe_newest: Callable[[str], str],
+    *,
+    yes: bool,
+    as_json: bool,
+    deletes: bool = False,
 ) -> int:
     """Remove damaged files, store the present data again, and offer to delete the versions that remain damaged.
 
     `take_step` runs one named step on the nodes. Prints the outcome, and returns 0 if the repository is sound, else 1. With
-    `yes`, the versions are deleted without asking. None is deleted if an earlier step has failed.
+    `deletes`, the versions are deleted without asking. None is deleted if an earlier step has failed.
     """
     failures: dict[str, None] = {}
 
@@ -89,7 +94,9 @@ def _run_repair_steps(
     still_damaged = lost_versions
     if lost_versions and failures:
         show_message("no versions were deleted: some backups failed, and a successful one might still repair them")
-    elif lost_versions and confirm(question, yes=yes):
+    elif lost_versions and yes and not deletes:
+        show_message("no versions were deleted, since they still have readable files. To delete them, add --delete-damaged")
+    elif lost_versions and confirm(question, yes=deletes):
         run_step("forget")
         still_damaged = run_step("judge")
     lines = [

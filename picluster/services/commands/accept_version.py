@@ -16,7 +16,7 @@ from picluster.core.app_marks import AppMark, AppPlace, describe_absence
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_message
-from picluster.core.console.options import DryRunOption, YesOption
+from picluster.core.console.options import DryRunOption, YesOption, flag
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.texts.amounts import join_with_and
@@ -40,7 +40,9 @@ ANSWER_S = 60.0
 
 
 class AcceptOptions(ServiceArgument, YesOption, DryRunOption):
-    pass
+    without_trial: bool = flag(
+        "--without-trial", help="start an untested version, which may change the data permanently; not implied by --yes"
+    )
 
 
 def run(options: AcceptOptions) -> int:
@@ -87,7 +89,12 @@ def run(options: AcceptOptions) -> int:
             return _accept_older_copy(cluster, group.services, options.service, dry_run=options.dry_run, yes=options.yes)
         question = f"Let the version of {name} on {join_with_and(node.name for node in nodes)} start without a trial?"
         question += " A later version wrote its current data." * any(report.find_reason(Code.OUTDATED) for report in reports)
-        if options.dry_run or not confirm(f"{question} It may change the data permanently.", yes=options.yes):
+        if options.yes and not (options.without_trial or options.dry_run):
+            raise PiclusterError(
+                f"nothing was done, because this version of {name} has had no trial on its data, and may change it "
+                "permanently. To start it anyway, add --without-trial"
+            )
+        if options.dry_run or not confirm(f"{question} It may change the data permanently.", yes=options.without_trial):
             show_message("nothing was done")
             return 0
         for node, outcome in session.pool.run_on_each(nodes, store_consent, ANSWER_S, quietly=True).items():
