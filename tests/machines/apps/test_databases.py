@@ -135,7 +135,8 @@ def test_the_manual_takes_postgresql_to_its_next_major_version_and_back(stage):
 
         compose.write_text(PAPERS)
         inventory.write_text(before)
-        owner.asks("up --yes", 0)
+        assert "--allow-older-image" in owner.asks("up --yes", 2)
+        owner.asks("up --yes --allow-older-image", 0)
         assert ask("select count(*), current_setting('server_version_num')::int / 10000 from letters") == "1000|15"
 
 
