@@ -9,7 +9,7 @@ from picluster.controller.edits.holdings import DataLocation, DataMigration, Hol
 from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy
 from picluster.controller.edits.verdict import find_service_needing_up, is_edited, list_paths_to_measure
 from picluster.core.app_marks import AppMark, AppPlace
-from picluster.inventory.apps import AppSource, OptionalFiles, format_compose_comment, format_files_comment
+from picluster.inventory.apps import AppSource, DataFolder, OptionalFiles, format_compose_comment, format_files_comment
 from picluster.volumes.rules.admission import Stamp
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
@@ -55,6 +55,17 @@ class EditInClone(Edit):
         text = format_compose_comment("app", "compose.yml") + format_files_comment("app", [".env"])
         seen = {name: replace(holdings, text=text) for name, holdings in now.seen.items()}
         return replace(now, asked=replace(now.asked, settings=(*now.asked.settings, app)), seen=seen)
+
+
+class EditWithExternalVolume(Edit):
+    """The app gets an external volume. `test_real_loss.py` has real files."""
+
+    def situation(self):
+        now = super().situation()
+        folder = DataFolder("/var/lib/docker/volumes/nas/_data", "data", "nas", is_unexplained=True, name="nas")
+        app = replace(AppSource("app", "app", "/home", (), (), (), (), {}, (), {}), data=(folder,))
+        services = tuple(replace(service, app="app") for service in now.asked.services)
+        return replace(now, asked=replace(now.asked, services=services, settings=(*now.asked.settings, app)))
 
 
 class NewCards(Edit):
@@ -206,6 +217,7 @@ REFUSED = {
         ),
     },
     RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing on this machine. Copy it")},
+    RefusalCode.EXTERNAL_VOLUME: {"it is new": (EditWithExternalVolume(COPIED), "nas would be a new, empty folder")},
     RefusalCode.OUTDATED_COPY: {"an app is missing": (EditInOldCopy(COPIED), "would remove [services.new]. Bring")},
     RefusalCode.MAJORITY_LOST: {
         "the survivor is on": (NewCards("pi2", "pi3"), "newer than its replica on pi1. To set up the new cards, run"),
@@ -461,7 +473,10 @@ def test_which_edits_are_judged_and_which_only_up_may_send(edit, is_judged, only
         "the path": (Edit(COPIED, path="/srv/new"), {"/srv/data", "/srv/new", LIVE}),
         "a folder": (Edit(COPIED, folder="/b"), {"/srv/data/b"}),
         "both": (Edit(COPIED, path="/srv/new", folder="/b"), {"/srv/data", "/srv/data/b", "/srv/new", LIVE}),
-        "a volume returns": (Edit(COPIED, path="/srv/new").given(everywhere=REMOVED), {"/srv/data", "/srv/new", LIVE}),
+        "a volume returns": (
+            Edit(COPIED, path="/srv/new").given(everywhere=REMOVED),
+            {"/srv/data", "/srv/new", LIVE, "/var/lib/picluster-containers/app/data"},
+        ),
     },
 )
 def test_only_directories_that_an_edit_concerns_are_measured(edit, paths):
