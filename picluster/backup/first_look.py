@@ -46,8 +46,8 @@ class LookOnServer(UploadRequest[bool]):
     """Ask restic whether a server has versions from one of these `hosts`. The secrets travel as the shell's input."""
 
     repository: Repository
-    material: BackupMaterial = field(repr=False)
     hosts: Collection[str]
+    material: BackupMaterial = field(repr=False)
 
     def command(self) -> str:
         return "sh"

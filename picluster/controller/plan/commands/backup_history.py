@@ -80,7 +80,7 @@ class StoredHistory:
             own_url = place == backup.first_server
             repository = build_repository(replace(backup, to=place), self.inventory, str, environment, own_url=own_url)
             hosts = (self.inventory.cluster, *self.inventory.node_names)
-            return send(shell, LookOnServer(repository, self.material, hosts))
+            return send(shell, LookOnServer(repository, hosts, self.material))
         except BackupError as error:
             return type(error)(f"{node.name}: {error}")
 
