@@ -57,6 +57,7 @@ COVERED = {
     "cluster/test_standing": "lab/booted lab/commands",
     "cluster/test_real_cuts": "lab/booted",
     "cluster/test_worst_days": "controller/recovery backup volumes",
+    "defaults/test_no_lost_data": "runtime services/orders services/updates backup/commands agent/hosting",
     "layers/test_as_under_docker": "services/layers runtime services/updates apps/moves/layers",
     "layers/test_broken_layers": "runtime services/rules services/daemon services/volume_data",
     "layers/test_common_apps": "services/layers services/checks",

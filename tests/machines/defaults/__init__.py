@@ -1,0 +1,1 @@
+"""What an owner gets who changes no setting."""
