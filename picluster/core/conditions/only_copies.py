@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.judgements import make_condition
-from picluster.core.model.messages import OnlyCopyKind
 from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.only_copy_kinds import OnlyCopyKind
 from picluster.core.texts.amounts import join_with_and
 
 CONTENTS = {

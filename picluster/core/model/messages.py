@@ -208,14 +208,6 @@ class DataReport:
     """How much is written to the service's volumes on the sender's card."""
 
 
-class OnlyCopyKind(enum.Enum):
-    """Why data that was set aside exists nowhere else. The values are the kinds of `picluster services kept --json`."""
-
-    NOT_COPIED = "not-copied"
-    FAILED_UPDATE = "failed-update"
-    ROLLED_BACK = "rolled-back"
-
-
 @frozen_dataclass
 class OnlyCopy:
     """Data of an app that a node has set aside, and keeps until the owner deletes it."""

@@ -6,7 +6,7 @@ releases set aside without noting how much of it exists nowhere else.
 
 from __future__ import annotations
 
-from picluster.core.model.messages import OnlyCopyKind
+from picluster.core.only_copy_kinds import OnlyCopyKind
 
 BEFORE_UPDATE = "before-"
 """Begins the name of the data from before an update. The app has continued from it, so only a rollback would need it."""
