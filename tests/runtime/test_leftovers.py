@@ -10,6 +10,7 @@ import pytest
 
 from picluster.core.model.service_notes import answer_mark_name
 from picluster.runtime.places import ANSWER_MARK
+from picluster.runtime.system import program
 from picluster.runtime.system.layers.leftovers import remove_leftovers
 from picluster.services.logs.program_log import extract_program_lines
 from picluster.services.system.answer_marks import mark_answered
@@ -95,6 +96,13 @@ def test_links_mounts_and_other_layers_stay(tmp_path):
     before = list_files(tmp_path)
     remove_leftovers("app", f"{tmp_path}/./_layers/app")
     assert list_files(tmp_path) == before
+
+
+def test_a_copy_that_is_started_only_once_loses_the_same_files(tmp_path, capfd, monkeypatch):
+    monkeypatch.setattr(os, "umask", lambda _mask: 0)
+    write(files := tmp_path / "_layers/app/current/files", REMOVED | KEPT)
+    assert program.main(["tidy-copy", "app", f"{tmp_path}/./_layers/app"]) == 0
+    assert (list_files(files), capfd.readouterr().out.count("on a copy")) == (set(KEPT), len(REMOVED))
 
 
 def test_the_runtime_looks_for_the_mark_that_a_check_leaves():

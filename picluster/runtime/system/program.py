@@ -3,6 +3,7 @@
     admit SERVICE CONDITION...    decides whether a service that runs once may start, and opens its volumes
     start|stop|clean-up SERVICE   the life of a container; its settings come on standard input
     release SERVICE VOLUME...     closes the volumes of a service that has stopped
+    tidy-copy SERVICE LAYERS      removes the leftovers of dead processes from a rehearsal's copy of a layer
     links ACTION...               applies the links between apps
     step STEP ARGUMENT...         one of `UnitStep`
 
@@ -44,6 +45,11 @@ def _run_command(arguments: Sequence[str]) -> int:
             from picluster.runtime.system.volumes import release_volumes
 
             return release_volumes(*rest)
+        case "tidy-copy", service, layers:
+            from picluster.runtime.system.layers.leftovers import remove_leftovers
+
+            remove_leftovers(service, layers, "starts on a copy of its data")
+            return 0
         case "links", *rest:
             from picluster.runtime.system.network.links import run_links_command
 

@@ -18,6 +18,8 @@ def test_a_rehearsal_removes_what_a_takeover_would_and_replaces_no_layer(stage):
     rails, diary, album = (SERVER.format(mounts="", first=first) for first in (PID_FILE, LOCK_FOLDER, "true"))
     album = album.replace("httpd -p 8080 -h /log; exec idle", CRASHES)
     owner, registry = add(stage, rails=rails, diary=diary, album=album)
+    with (stage.desk / "home.toml").open("a") as inventory:
+        inventory.write('[backup]\nto = "pi3"\n')
 
     def inside(app, line):
         return owner.asks(f"exec -T {app} sh -c '{line}'", 0).split()
@@ -28,6 +30,10 @@ def test_a_rehearsal_removes_what_a_takeover_would_and_replaces_no_layer(stage):
         assert takeovers["rails"]["proof"] == "tried"
         assert takeovers["diary"]["proof"] != "tried"
         owner.asks("stop diary", 0)
+
+        owner.asks("backup rails", 0)
+        owner.asks("rehearse rails", 0)
+        assert inside("rails", "cat /run/server.pid") == ["1"], "only the copy has lost it"
 
         before = starts(stage, ALBUM)
         inside("album", "echo 7 >/run/worker.pid; touch /tmp/crash")

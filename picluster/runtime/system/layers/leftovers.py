@@ -17,17 +17,17 @@ from picluster.services.containers.places import INSIDE
 from picluster.services.layers.places import REMOVAL
 
 
-def remove_leftovers(name: str, layers: str) -> None:
+def remove_leftovers(name: str, layers: str, cause: str = "has exited before it answered") -> None:
     """`layers` is the path of the container's layers. Each removal is logged, and so is each folder that cannot be read."""
     files = f"{layers}{'/' if INSIDE in layers else INSIDE}{CURRENT}/files"
     pending = [""]
     while pending:
         inner = pending.pop()
         with report_failure(f"the layer of {name} cannot be searched for leftovers"):
-            pending += _clean_folder(name, files, inner)
+            pending += _clean_folder(files, inner, f"{name} {cause}")
 
 
-def _clean_folder(name: str, files: str, inner: str) -> list[str]:
+def _clean_folder(files: str, inner: str, cause: str) -> list[str]:
     """Return its subfolders. These and `inner` are paths in the container."""
     if (folder := find_folder(files + inner)) is None:
         return []
@@ -39,7 +39,7 @@ def _clean_folder(name: str, files: str, inner: str) -> list[str]:
                 subfolders.append(path)
             elif _is_leftover(entry, path):
                 os.unlink(entry.path)
-                say(f"{name} has exited before it answered, so the leftover {path!r}{REMOVAL}")
+                say(f"{cause}, so the leftover {path!r}{REMOVAL}")
     return subfolders
 
 

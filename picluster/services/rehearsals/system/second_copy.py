@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import posixpath
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -18,9 +19,11 @@ from picluster.core.model.service_notes import parse_noted_exit_code
 from picluster.core.model.services import Check, Service
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
+from picluster.core.unit_steps import RUNTIME
 from picluster.errors import BackupError, CopyTooLargeError
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import UnitFile, build_unit
+from picluster.services.containers.places import INSIDE
 from picluster.services.links.peers import list_linked_hosts
 from picluster.services.logs.program_log import COPY_LOGS
 from picluster.services.rehearsals.copy_settings import copy_service, list_node_mounts, list_rehearsal_gaps
@@ -109,6 +112,7 @@ class SecondCopy:
         This is for data and versions that are in doubt: a second start may skip the migration that has failed. `say`
         receives progress messages.
         """
+        self._remove_leftovers(say)
         with self._install_temporarily():
             progress = StartProgress(say, self._list_volume_paths())
             trials = create_trials(self._list_copies(), progress, watch_s, restarts=False, ask=self._run_check)
@@ -143,6 +147,15 @@ class SecondCopy:
                 if not trial.ask and not trial.is_ready_when_active:  # only time shows that it works
                     trial.watch_s = min(UNCHECKED_S, trial.service.watch_s)
             return self._run_trials(trials, progress, guard)
+
+    def _remove_leftovers(self, say: Callable[[str], None]) -> None:
+        """A snapshot has the pid files of the running containers. A real start would lose them at its first exit, but these
+        copies get no second start."""
+        for service in (service for service in self._services if service.layer):
+            volume, files = service.locate_layer_files()
+            layers = f"{self._place}{volume.path}{INSIDE}{posixpath.dirname(posixpath.dirname(files))}"
+            for line in _run(RUNTIME, "tidy-copy", service.name, layers).splitlines():
+                say(line)
 
     def _run_check(self, service: Service, check: Check) -> str:
         """Run a health check against the service's copy, and return the problem, or an empty string if it passes.
