@@ -1,18 +1,21 @@
 """Only the owner gives a container a fresh layer. These use the real Podman and overlays."""
 
+import json
 import shutil
 import subprocess
 import tempfile
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.conditions.reasons import Code, make_reason
-from picluster.provision.remote.edits.kept_layers import find_layers, forget_notice
+from picluster.provision.remote.edits.kept_layers import find_layers, forget_notice, stage_files
 from picluster.provision.remote.node import Node
 from picluster.services.layers.places import FRESH_REQUESTS, SET_ASIDE
+from picluster.services.updates.system.updater import _delete_replaced_layers
 from tests.podman import own_podman
 from tests.runtime.test_layers import App, pytestmark  # noqa: F401
 
@@ -93,11 +96,25 @@ def test_the_layers_of_trials_of_0_9_stay_listed_through_updates(app):
     app.run("echo mine >/note")
     add_layer(app, "old-trial-2027-01-04-120000", "failed")
     add_layer(app, "trial", "interrupted")
-    assert app.run("cat /note") == "mine\n"
+    assert app.run("cat /note").endswith("is set aside: picluster services kept\nmine\n")
     for mode in "bcd":
         app.run(":", mode)
     notes = [file.read_text() for piece in list_kept(app)[1] for file in Path(piece["files"]).glob("note")]
     assert sorted(notes) == ["failed", "interrupted"]
+
+
+@pytest.mark.parametrize("layer", ["trial", "old-trial-2027-01-04-120000", "aside-2027-01-04-120000"])
+def test_each_layer_of_0_9_outlasts_the_updater_and_can_be_restored(app, layer):
+    app.run("echo mine >/other")
+    add_layer(app, layer, "upload")
+    add_layer(app, "old-image-settings", "replaced")
+    volume = SimpleNamespace(path=str(app.volume))
+    _delete_replaced_layers([SimpleNamespace(layer=True, locate_layer_files=lambda: (volume, "_layers/app/current/files"))])
+    app.run("test ! -e /note")
+    node, [piece] = list_kept(app)
+    wish = {"folders": piece["folders"], "directory": "/", "layers": {"app": {"/": "/_layers/app/current/files"}}}
+    stage_files(node, piece, app.volume, app.volume / "incoming", wish)
+    assert (app.volume / "incoming/0/note").read_text() == "upload"
 
 
 def test_a_trial_of_0_9_that_had_all_but_passed_is_completed(app):
@@ -114,6 +131,14 @@ def test_nothing_that_0_9_has_noted_replaces_a_layer(app):
     (app.layers / "current/in-use").touch()
     (app.layers / "current/outdated").symlink_to("replica")
     assert (app.run("cat /note"), app.list_layers()) == ("mine\n", ["current"])
+
+
+def test_a_stop_leaves_no_sign_of_a_power_cut_for_a_node_of_0_9(app):
+    app.run(":")
+    (mark := app.layers / "current/in-use").touch()
+    settings = {"image": app.image, "podman": [], "preparations": [["layer", f"{app.volume}/./_layers/app", ""]]}
+    app.podman.run(app.podman.script.runtime, "clean-up", "app", content=json.dumps(settings).encode())
+    assert not mark.exists()
 
 
 def test_a_layer_that_cannot_be_mounted_waits_for_the_owner(app):

@@ -11,7 +11,7 @@ from picluster.core.portable.processes import capture
 from picluster.runtime.places import ANSWER_MARK, CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
-from picluster.runtime.system.layers.store import locate_layers
+from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
 from picluster.runtime.system.programs import report_failure, run
 from picluster.services.containers.unit_settings import UnitSettings
@@ -70,8 +70,8 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         from picluster.runtime.system.network.packet_rules import release_rules  # noqa: PLC0415  a stop does not need it
 
         release_rules(name)
+    exit_code = None
     if os.path.exists(mark := CONTAINER_MARK.format(name)):
-        exit_code = None
         with report_failure("its exit code cannot be noted"):
             # systemd misses the code of a container that ends at once, and forgets units that have ended well.
             if settings.notes_end and not read_text(mark) and (exit_code := find_exit_code(name)) is not None:
@@ -79,13 +79,18 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
-        # Whoever has killed it may have ended its right to write to the volume.
-        if exit_code not in (None, KILLED) and not os.path.lexists(ANSWER_MARK.format(name)):
-            from picluster.runtime.system.layers.leftovers import remove_leftovers  # noqa: PLC0415  few containers end so
-
-            remove_leftovers(name, locate_layers(name, settings.preparations))
+    layers = locate_layers(name, settings.preparations)
+    with report_failure("the end of its run cannot be noted in its layer"):
+        mark_unused(layers)
     code = apply_database_logs(settings.database_logs)
-    return make_room(f"container-{name}.service") or code
+    code = make_room(f"container-{name}.service") or code
+    # This is last, since a large layer may take longer than the unit allows. Whoever has killed a container may have
+    # ended its right to write to the volume.
+    if exit_code not in (None, KILLED) and not os.path.lexists(ANSWER_MARK.format(name)):
+        from picluster.runtime.system.layers.leftovers import remove_leftovers  # noqa: PLC0415  few containers end so
+
+        remove_leftovers(name, layers)
+    return code
 
 
 def apply_database_logs(databases: Sequence[Sequence[str]]) -> int:

@@ -10,6 +10,7 @@
 picluster 0.9.0 replaced layers without the owner's asking, and may have left these:
 
         current/replaces  a link to such a layer, whose link `reason` says why. `ps` names it while it exists
+        current/in-use    marks a container that has not ended since that release started it
         trial/            a fresh layer that was mounted in place of `current`. The next start sets it aside
         old-trial-TIME/   one on which the container has exited too. Only the owner deletes it
 
@@ -29,6 +30,7 @@ BY_OWNER = "owner"
 """The text of such a file. The runtime of 0.9.0 reads it."""
 REASON = "reason"
 REPLACES = "replaces"
+IN_USE = "in-use"
 TRIAL = "trial"
 REMOVAL = " is removed from its layer"
 """The end of the line that the runtime logs for each leftover of a dead process."""

@@ -9,8 +9,9 @@ from itertools import count
 
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.mounts.folders import find_folder, open_folder, read_link, remove_tree
+from picluster.runtime.system.notes import remove_file, say
 from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, SET_ASIDE, TRIAL
+from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, IN_USE, SET_ASIDE, TRIAL
 
 
 def locate_layers(name: str, preparations: Sequence[Sequence[str]]) -> str:
@@ -51,6 +52,14 @@ def replace_layer(layers: str) -> None:
         folder.sync()
 
 
+def mark_unused(layers: str) -> None:
+    """Remove the mark of a start by 0.9.0. A node with that release would take it for a power cut, and might replace the
+    layer."""
+    if layer := find_folder(f"{layers}/{CURRENT}"):
+        with layer:
+            remove_file(layer / IN_USE)
+
+
 def end_trial(layers: str) -> None:
     """Keep both layers of a trial that 0.9.0 has left. Without a current layer, that release had already chosen the
     trial's."""
@@ -60,5 +69,6 @@ def end_trial(layers: str) -> None:
         os.rename(trial, current)
     elif has_files(layers, TRIAL):
         set_aside(layers, TRIAL)
+        say("what the container has written on a trial layer of picluster 0.9.0 is set aside: picluster services kept")
     else:
         remove_tree(trial)
