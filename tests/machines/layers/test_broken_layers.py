@@ -40,7 +40,7 @@ def write_apps(stage, inventory, base):
         (stage.desk / app / "compose.yml").write_text(json.dumps({"services": services}))
         keys = f'address = "10.77.0.{121 + number}"\nnodes = ["pi1", "pi2"]\nkeep = "4 s"\nrehearse = false'
         sections.append(f'[apps.{app}]\ncompose = "{app}"\n{keys}\n')
-    inventory.write_text(base + "".join(sections))
+    inventory.write_text(base + "".join(sections) + "[apps.silent.services.silent]\nstart_s = 30\n")
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
@@ -85,20 +85,20 @@ def test_only_the_owner_replaces_a_broken_layer(stage):
         await_advice("silent", "up --force-recreate silent/silent")
         assert list_aside() == {}
 
-        owner.types("up --force-recreate ledger/ledger silent/silent", None)
-        for app in ("ledger", "silent"):
-            assert shell(app, "cat /data/rows; test ! -e /note") == ["rows"]
         stage.pi("pi2").run("rm", "/var/lib/picluster-volumes/typo/live/data/typo")
         owner.asks("restart typo", 0)
         assert shell("typo", "cat /note") == ["mine"]
+        owner.asks("up --force-recreate ledger/ledger silent/silent --yes")
+        for app in ("ledger", "silent"):
+            assert shell(app, "cat /data/rows; test ! -e /note") == ["rows"]
         assert list_aside().keys() == {"ledger", "silent"}
 
         stage.pi("pi2").run("rm", f"{list_aside()['ledger']['place']}/files/busy")
-        owner.types(f"services kept --restore {list_aside()['ledger']['id']}")
+        owner.asks(f"services kept --restore {list_aside()['ledger']['id']} --yes", 0)
         assert shell("ledger", "cat /note /data/rows") == ["mine", "rows"]
 
         stage.world.cut("pi2")  # pi1 has missed what the tunnel has logged since
         stage.world.plug("pi1")
         await_advice("tunnel", "services accept tunnel")
-        owner.asks("services accept tunnel --yes", 0)
+        owner.types("services accept tunnel")
         assert shell("tunnel", "cat /note") == ["mine"]
