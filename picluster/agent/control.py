@@ -16,6 +16,7 @@ from picluster.core.interfaces import Callers
 from picluster.core.model.events import LAST_SECONDS, Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.requests import Answer, Request, answer_request_line, encode_answer_line
+from picluster.core.stop_owners import LOCKS_FOLDER_NAME, name_command_lock
 
 LONGEST_UPDATING_S = 60
 
@@ -61,8 +62,14 @@ class ControlServer:
                 self._set_standby(True, lasting=until == "boot")
             case requests.Activate():
                 self._set_standby(False)
-            case requests.Move(address, to, force):
-                agent.move(address, to, force=force)
+            case requests.Move(address, to, force, identity):
+                agent.move(address, to, force=force, identity=identity)
+            case requests.GiveOwnedOrder(service, owner, stopped):
+                refusal = agent.services.orders.give_owned_order(service, owner, stopped=stopped)
+                lock = f"{LOCKS_FOLDER_NAME}/{name_command_lock(owner.identity, service)}"
+                return {"refusal": refusal} if refusal else {"lock": lock}
+            case requests.EndOwnedOrder(service, identity):
+                return {"stopped": agent.services.orders.end_owned_order(service, identity)}
             case requests.Measure(seconds):
                 agent.measure_latency(seconds, lambda message: self.callers.queue_reply(caller, encode_answer_line(message)))
             case requests.HolderPaused(node):
@@ -86,9 +93,10 @@ class ControlServer:
         agent = self._agent
         now_ns = self._agent.ports.clock.now_ns()
         match request:
-            case requests.StopService(service) | requests.StartService(service):
-                lasting = isinstance(request, requests.StopService) and request.lasting
-                agent.services.orders.give_order(service, stopped=isinstance(request, requests.StopService), lasting=lasting)
+            case requests.StopService(service, lasting):
+                agent.services.orders.give_order(service, stopped=True, lasting=lasting)
+            case requests.StartService(service, identity):
+                agent.services.orders.give_order(service, stopped=False, identity=identity)
             case requests.MarkApps(apps, place, number, host):
                 agent.services.orders.apply_app_marks([AppMark(app, AppPlace(place), host, int(number)) for app in apps])
             case requests.RestartService(service, reason):

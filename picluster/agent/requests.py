@@ -7,6 +7,7 @@ from typing import Literal
 from picluster.core.model.services import Rehearsal
 from picluster.core.model.vitals import CompanionStatus, Vitals
 from picluster.core.requests import Request
+from picluster.core.stop_owners import StopOwner
 
 # ── for users ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -53,6 +54,8 @@ class Move(Request, do="move"):
     to: str
     force: bool = False
     """Whether to move the address even to a node that may not run its services."""
+    identity: str = ""
+    """That of the command which asks. The address stays while another one uses the data of its services."""
 
 
 class Measure(Request, do="measure"):
@@ -80,6 +83,26 @@ class StartService(Request, do="start-service"):
     """Let a stopped service run again."""
 
     service: str
+    identity: str = ""
+    """That of the command which asks. A stop that another one owns is not lifted."""
+
+
+class GiveOwnedOrder(Request, do="give-owned-order"):
+    """Stop or start a service until a command has ended (`picluster.core.stop_owners`).
+
+    The answer has `refusal`, or `lock`: the file in the run directory that the command has to keep locked.
+    """
+
+    service: str
+    owner: StopOwner
+    stopped: bool = True
+
+
+class EndOwnedOrder(Request, do="end-owned-order"):
+    """Take back the order of the command with this identity. The answer has `stopped`: whether the service stays so."""
+
+    service: str
+    identity: str
 
 
 class MarkApps(Request, do="mark-apps"):

@@ -174,6 +174,8 @@ class RestoreVersion(VersionRequest):
     folder: str | None = None
     any_version: bool = False
     then_start: bool = False
+    identity: str = ""
+    """That of the controller's command, if it has stopped the service already (`picluster.core.stop_owners`)."""
 
     def arguments(self) -> tuple[str, ...]:
         """Return the command line that restores or extracts this version on a node, without asking."""
@@ -186,6 +188,8 @@ class RestoreVersion(VersionRequest):
             options.append("--any-version")
         if self.then_start:
             options.append("--then-start")
+        if self.identity:
+            options.append(f"--identity={self.identity}")
         return _add_node_options("restore", self.service, *options, "--yes", also=self.also)
 
 

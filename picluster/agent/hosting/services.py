@@ -26,7 +26,7 @@ from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.hosting.service_reporter import ServiceReporter
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
-from picluster.core.interfaces import BootRecord, Executor, OrderCard
+from picluster.core.interfaces import BootRecord, Executor, OrderCard, StopLocks
 from picluster.core.model import messages
 from picluster.core.model.executor_messages import DataSent, Drained, Guard, Left, Status
 from picluster.core.model.inventory import Inventory
@@ -49,9 +49,10 @@ class LocalServices:
         wall_s: Callable[[], float] = time.time,
         *,
         card: OrderCard | None = None,
+        locks: StopLocks | None = None,
     ) -> None:
         self._executor = executor
-        kept_orders = KeptOrders(boot, card, node, inventory)
+        kept_orders = KeptOrders(boot, card, node, inventory, locks)
         self._kept_orders = kept_orders
         self.outbox = Outbox()
         self.on_first_answer: Callable[[str], None] = lambda _service: None

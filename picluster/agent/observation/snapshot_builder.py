@@ -12,6 +12,7 @@ from types import MappingProxyType
 
 from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.manual_orders import ServiceOrders
+from picluster.agent.hosting.owned_orders import find_stop_owner
 from picluster.agent.messenger import MOST_HEARINGS, Messenger
 from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
@@ -338,7 +339,9 @@ class _SnapshotBuilder:
         in_order = sorted(reports, key=lambda report: self.names.index(report.node))
         orders = self._orders
         absence = self._find_absence(service)
-        stopped = absence is not None or orders.is_stopped(service.name)
+        summaries = (self.peer_reports[report.node].services for report in reports)
+        owner = find_stop_owner(orders.get_latest_order(service.name), summaries, reports)
+        stopped = absence is not None or owner is not None or orders.is_stopped(service.name)
         basic_fields = service.name, service.unit, service.run, service.address
         view = ServiceView(
             *basic_fields,
@@ -349,6 +352,7 @@ class _SnapshotBuilder:
             is_side_part=service.name in self.side_parts,
             order_stored_on=self._list_nodes_storing(orders.get_latest_order(service.name)),
             absence=absence,
+            stopped_for=owner,
         )
         runs_on = view.runs_on
         data_reports = self._data_by_service[service.name]

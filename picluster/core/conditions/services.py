@@ -35,7 +35,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.core.texts.services import describe_down_sites, describe_place, describe_takeover
+from picluster.core.texts.services import describe_down_sites, describe_place, describe_stop, describe_takeover
 
 INFO, WARNING, BAD = Severity
 RECOVER_COMMAND = "picluster recover"
@@ -124,6 +124,8 @@ def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Con
         case Availability.STOPPED if service.absence:
             text = f"{subject} {describe_absence(service.absence)}"
             return make_condition(ConditionKind.SERVICE_STOPPED, subject, text, *advise_on_absence(service.absence))
+        case Availability.STOPPED if service.stopped_for:
+            return make_condition(ConditionKind.SERVICE_STOPPED, subject, f"{service.name} {describe_stop(service)}")
         case Availability.STOPPED:
             command = f"picluster services start {service.name}"
             return make_condition(

@@ -185,6 +185,8 @@ class Services:
     """Those of `unable` for which the sender lacks nothing, so that another attempt may succeed. Sent from 0.8.0 on."""
     doubted: tuple[str, ...] = ()
     """Other addresses, whose services may fail on the sender. Sent from 0.8.0 on."""
+    orders_in_use: tuple[ServiceOrder, ...] = ()
+    """The orders whose owners have a process on the sender. Sent from 0.10.0 on."""
 
 
 @frozen_dataclass

@@ -10,6 +10,7 @@ from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.containers import DATABASE_FOLDERS, Container, Layer, Mount, Port, Seed, Volume, is_within
+from picluster.core.stop_owners import StopOwner
 
 MOST_PROBED_PORTS = 3
 STOP_S = 20
@@ -350,6 +351,8 @@ class ServiceOrder:
     lasting: bool = False
     """Whether a stop still counts after all nodes were off. That of a command for its own work, such as a restore, does not.
     Agents before 0.6.0 pass an order on without this."""
+    owner: StopOwner | None = None
+    """The command that has given the order for its own work. The order ends with that command."""
 
 
 @frozen_dataclass

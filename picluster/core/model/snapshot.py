@@ -21,6 +21,7 @@ from picluster.core.model.messages import OnlyCopy
 from picluster.core.model.services import OrderStorage, Rehearsal, RunMode, ServiceState
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import PartFailure, Vitals
+from picluster.core.stop_owners import StopOwner
 
 STATE_PHRASES = {
     ServiceState.STARTING: "starting on",
@@ -287,6 +288,8 @@ class ServiceView:
     """The mark that keeps it stopped, if Docker has its app."""
     down_sites: tuple[str, ...] = ()
     """Those of its `sites` that have no working backend (`picluster.core.conditions.sites`)."""
+    stopped_for: StopOwner | None = None
+    """The command that keeps it stopped for its own work."""
 
     @property
     def app_name(self) -> str:

@@ -13,6 +13,7 @@ from picluster.core.model.messages import Cause
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import RehearsalOutcome, ServiceState
 from picluster.core.model.snapshot import STATE_PHRASES, ClusterSnapshot, ServiceNodeView, ServiceView
+from picluster.core.stop_owners import describe_owner
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.texts.moves import describe_cause
 
@@ -23,6 +24,8 @@ def describe_down_sites(service: ServiceView) -> str:
 
 def describe_stop(service: ServiceView) -> str:
     """Return the words that follow the name of a stopped service in a sentence."""
+    if service.stopped_for and not service.absence:
+        return f"is stopped for {describe_owner(service.stopped_for)}"
     return describe_absence(service.absence) if service.absence else "was stopped by hand"
 
 
@@ -33,7 +36,8 @@ def describe_place(service: ServiceView) -> str:
     if service.stopped:
         stopping_nodes = [node.node for node in service.nodes if node.state in (ServiceState.RUNNING, ServiceState.STOPPING)]
         kill_reasons = filter(None, (report.find_reason(Code.NEEDED_SIGKILL) for report in service.nodes))
-        cause = describe_absence(service.absence) if service.absence else "stopped by hand"
+        cause = f"stopped for {describe_owner(service.stopped_for)}" if service.stopped_for else "stopped by hand"
+        cause = describe_absence(service.absence) if service.absence else cause
         return _join_unique(
             (f"{cause}{f', stopping on {join_with_and(stopping_nodes)}' if stopping_nodes else ''}", *kill_reasons)
         )
