@@ -46,8 +46,9 @@ from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
-from picluster.services.orders.control import change_service_state, refuse_while_ending
+from picluster.services.orders.control import change_service_state
 from picluster.services.orders.mark_storage import store_marks
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 ANSWER_S = 300.0
 """How long a node may take to report its data. Measuring large directories takes minutes."""
@@ -107,6 +108,7 @@ class EditGuard:
     """The writer of the nodes' notes. It is None unless a review has judged the edit and accepted it."""
     _now: EditSituation | None = None
     _stopped: tuple[str, ...] = ()
+    _stop: OwnedStop | None = None
     _freed: Sequence[str] = ()
     _planned: tuple[str, ...] = ()
     _applied: dict[str, AppliedSettings] = field(default_factory=dict)
@@ -226,8 +228,8 @@ class EditGuard:
                 for view in (
                     view for view in agents.fetch_snapshot().services if view.name in self._freed and not view.stopped
                 ):
-                    change_service_state(agents, "stop", view.name)
-                    agents.ask(None, StartService(view.name))
+                    with OwnedStop(agents, "up", Purpose.KEEP_DOWN) as stop:
+                        stop.stop([view.name])
         if not self.verdict.nodes:
             self._start_new_services(ready)
             return ()
@@ -257,7 +259,7 @@ class EditGuard:
             service for service in situation.installed_services if any(volume.name in closing for volume in service.volumes)
         ]
         with suppress(ControlError):  # in maintenance the agents stop nothing
-            stop_running_services(self._connect_to_agents(situation.seen), situation.changeable, users, [])
+            stop_running_services(self._connect_to_agents(situation.seen), situation.changeable, users, "up")
             homes = {
                 node for name in closing for node, volume in situation.list_volume_versions(name) if node in volume.nodes
             }
@@ -290,7 +292,7 @@ class EditGuard:
                 agents = self._connect_to_agents(ready)
                 for view in agents.fetch_snapshot().services:
                     if view.stopped and view.name in new_names and not view.absence:
-                        agents.ask(None, StartService(view.name))
+                        agents.ask(None, StartService(view.name, agents.identity))
 
     def _stop_services_and_copy_data(self, situation: EditSituation) -> None:
         """Do the part of the edit that can be undone: write the journal, stop the services, and copy their data.
@@ -372,6 +374,8 @@ class EditGuard:
         finally:  # a node that has kept its journal starts nothing, and may never return to tell what was stopped
             if snapshot:
                 self._start_or_stop_services("start", self._stopped, snapshot)
+            if self._stop:
+                self._stop.end()
 
     def _list_stopped_services(self, names: Collection[str]) -> set[str]:
         """Return those of the services that are stopped on purpose. Raises ControlError if no agent tells."""
@@ -397,12 +401,13 @@ class EditGuard:
         agents = self._connect_to_agents(self.verdict.nodes)
         present_services = {view.name for view in snapshot.services if not view.absence}
         if action == "stop":
-            refuse_while_ending(snapshot, present_services.intersection(names))
-        for name in (name for name in names if name in present_services):
-            if action == "start":  # one may wait for another
-                agents.ask(None, StartService(name))
+            self._stop = OwnedStop(agents, "up", Purpose.KEEP_DOWN)
+            self._stop.stop([name for name in reversed(names) if name in present_services])
+            return
+        for name in (name for name in names if name in present_services):  # one may wait for another
+            agents.ask(None, StartService(name, agents.identity))
         # Without a lost voter, a new volume cannot begin yet.
-        for name in (name for name in names if name in present_services and not (self.lost and action == "start")):
+        for name in (name for name in names if name in present_services and not self.lost):
             change_service_state(agents, action, name)
 
     def _connect_to_agents(self, names: Collection[str]) -> Agents:

@@ -11,7 +11,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.requests import StartService
 from picluster.core.app_marks import AppMark, AppPlace, describe_absence
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.command import Command
@@ -33,6 +32,7 @@ from picluster.provision.versions import CONSENT, Version, stamp_name
 from picluster.services.commands.saved_app_marks import mark_apps, remove_origins
 from picluster.services.commands.service_options import ServiceArgument
 from picluster.services.commands.start_stop import control_services, report_service_results, require_services
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.updates.versions import make_version_stamps
 from picluster.services.volume_data.older_copy import accept_older_copy, find_acceptable_copy
 
@@ -106,7 +106,8 @@ def run(options: AcceptOptions) -> int:
             if view.name in names
             for report in reports
         ):
-            control_services(cluster, "stop", names)  # a refusal counts until then
+            with OwnedStop(cluster, "services accept", Purpose.KEEP_DOWN) as stop:
+                stop.stop(names)  # a refusal counts until then
         return report_service_results(control_services(cluster, "start", names), "start")
 
 
@@ -152,13 +153,9 @@ def _accept_older_copy(cluster: Cluster, services: Sequence[Service], name: str,
         return 0
     if find_acceptable_copy(cluster.fetch_snapshot(), services) is None:
         raise PiclusterError(f"the state of {name} changed in the meantime, so nothing was done. See picluster services")
-    try:
-        control_services(cluster, "stop", names)  # or its address would leave a node that cannot run it
+    with OwnedStop(cluster, "services accept", Purpose.USE_DATA) as stop:
+        stop.stop(names)  # or its address would leave a node that cannot run it
         accept_older_copy(cluster, services, copy.node)
-    except (PiclusterError, KeyboardInterrupt):
-        for service_name in names:
-            cluster.ask(None, StartService(service_name))
-        raise
     return report_service_results(control_services(cluster, "start", names), "start")
 
 

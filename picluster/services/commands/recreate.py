@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.requests import StartService
 from picluster.core.console.dialogue import ask_yes_or_no, show_lines, show_message, show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
@@ -19,7 +18,6 @@ from picluster.services.commands.running_container import (
     list_dependencies,
     refuse_unless_in_control,
     send_to_node,
-    stop_services,
 )
 from picluster.services.commands.start_stop import control_services, report_service_results, require_services
 from picluster.services.health.failed_starts import FailedStarts
@@ -32,6 +30,7 @@ from picluster.services.layers.requests import (
     WithdrawFreshLayer,
 )
 from picluster.services.orders.control import get_service_view
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.incoming_data import CloseVolume, OpenVolume
 from picluster.volumes.commands.newest_backup import describe_newest_backup
 
@@ -81,6 +80,7 @@ class _Recreator:
         self._session = session
         self._cluster = cluster
         self._order = order
+        self._stop = OwnedStop(cluster, "up --force-recreate", Purpose.CHANGE_DATA, show_progress)
         self._sizes: dict[str, LayerSize] = {}
         self._deletes: dict[str, bool] = {}
         self._requested: dict[Service, str] = {}
@@ -111,15 +111,13 @@ class _Recreator:
         names = [service.name for service in services]
         failed_starts = FailedStarts(lambda node, unit: fetch_last_lines(self._cluster, node, unit), show_lines)
         try:
-            stop_services(self._cluster, names)
+            self._stop.stop(names)
             for service in filter(lambda service: service.layer, services):
                 self._request_fresh_layer(service)
             views = control_services(self._cluster, "start", [*stopped_dependencies, *names], watch=failed_starts.watch)
         finally:
             unchanged = self._withdraw_requests()
-            for name in names:
-                with suppress(PiclusterError):  # the first error matters
-                    self._cluster.ask(None, StartService(name))
+            self._stop.end()
         self._session.watcher.clear_display()
         for service in self._requested:
             if service not in unchanged or self._is_deleted(service):
@@ -151,15 +149,15 @@ class _Recreator:
 
     def _send_request(self, service: Service, node: str) -> None:
         self._requested[service] = node
-        send_to_node(self._session, node, RequestFreshLayer(service, self._is_deleted(service)))
+        send_to_node(self._session, node, RequestFreshLayer(service, self._is_deleted(service)), self._stop)
 
     @contextmanager
     def _open_layer_volume(self, service: Service, node: str) -> Iterator[None]:
         volume = service.locate_layer_files()[0]
         with ExitStack() as stack:
             if volume.is_copied:
-                send_to_node(self._session, node, OpenVolume(volume, service.name))
-                stack.callback(send_to_node, self._session, node, CloseVolume(volume, service.name))
+                send_to_node(self._session, node, OpenVolume(volume, service.name), self._stop)
+                stack.callback(send_to_node, self._session, node, CloseVolume(volume, service.name), self._stop)
             yield
 
     def _withdraw_requests(self) -> list[Service]:

@@ -162,6 +162,9 @@ def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceV
         advice, command = advise_on_absence(service.absence)
         yield f"{advice[0].lower()}{advice[1:]}: {command}"
         return
+    if service.stopped_for:
+        yield f"it {'stays stopped' if service.stopped_for.then_stopped else 'starts again'} when that command has ended"
+        return
     if service.stopped:
         yield f"start it again: picluster services start {name}"
     is_part = "/" in name

@@ -17,6 +17,7 @@ from picluster.agent.requests import RestartService
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.stop_owners import describe_busy_service
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.groups import ServiceGroup
 from picluster.provision.facts import FactsQuery
@@ -112,6 +113,10 @@ class Rollout:
         """
         nodes = list(offers)
         digests = {offer.version.digest for offer in offers.values() if offer.version}
+        for view in snapshot.services if (snapshot := self.fetch_snapshot(nodes)) else ():
+            if _belongs_to_group(view, group) and view.stopped_for and view.stopped_for.pins_address:
+                outcome.failure = f"{outcome.subject} was not updated: {describe_busy_service(view.name, view.stopped_for)}"
+                return
         try:
             if at_once and (trial_node := self._find_immediate_trial_node(group, nodes)):
                 self._update_at_once(group, offers, outcome, trial_node, digests)
