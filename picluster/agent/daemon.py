@@ -58,6 +58,7 @@ from picluster.core.interfaces import (
     GatewayAnswered,
     Observation,
     OrderCard,
+    StopLocks,
     TcpClients,
 )
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
@@ -94,6 +95,7 @@ class Ports:
     executor: Executor
     clients: TcpClients
     orders: OrderCard | None = None
+    stop_locks: StopLocks | None = None
 
 
 class Agent:
@@ -129,7 +131,9 @@ class Agent:
         """Reloaded settings, which come into force when the services that they no longer have are stopped."""
         self._late_renewals = LateRenewals(self._started_ns)
         self._terms = GrantedTerms(ports.boot, self.emit)
-        self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory, card=ports.orders)
+        self.services = LocalServices(
+            ports.executor, ports.boot, identity.node, settings.inventory, card=ports.orders, locks=ports.stop_locks
+        )
         self.data = LocalData()
         self._last_takeovers = LastTakeovers()
         self._greetings = Greetings(self.messenger)
@@ -342,12 +346,14 @@ class Agent:
         self._carry_out(self.member.set_standby(self.ports.clock.now_ns(), standby))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
-    def move(self, address: str, to: str, *, force: bool = False) -> None:
+    def move(self, address: str, to: str, *, force: bool = False, identity: str = "") -> None:
         """Begin to hand an address over to the node `to`; with `force` even if its services may not run there.
 
         Raises ValueError with the reason if that cannot be done.
         """
-        self._handover_checks.approve_move(self.ports.clock.now_ns(), self.inventory, address, to, force=force)
+        self._handover_checks.approve_move(
+            self.ports.clock.now_ns(), self.inventory, address, to, force=force, identity=identity
+        )
         self._carry_out(self.member.move(self.ports.clock.now_ns(), address, to))
 
     def handle_fencing_result(self, node: str, problem: str) -> None:
@@ -502,6 +508,9 @@ class Agent:
     def _run_heartbeat_tasks(self, now_ns: int) -> None:
         self._effects.retry_address_removals()
         self._apply_pending_settings(now_ns)
+        self.services.orders.review_owned_orders(
+            now_ns, lambda: self.inventory.configuration.has_quorum(self.messenger.list_live_voters(now_ns))
+        )
         self.services.repeat_requests(now_ns)
         if now_ns >= self._publisher.due_ns and self._publisher.is_needed(now_ns):
             self._publisher.publish_states(now_ns)

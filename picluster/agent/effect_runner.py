@@ -202,7 +202,9 @@ class EffectRunner:
         volumes = tuple(
             dict.fromkeys(name for service in services.list_services_to_copy(address) for name in service.moving_volumes)
         )
-        problem = self._find_obstacle(address, effect.successor) if volumes else ""
+        problem = (
+            self._find_obstacle(address, effect.successor) if volumes or services.explain_pinned_address(address) else ""
+        )
         if volumes and not problem:
             services.handovers.request_copy(now_ns, address, effect.successor, volumes)
         else:

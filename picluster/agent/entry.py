@@ -26,6 +26,7 @@ from picluster.agent.system.control import ControlSocket
 from picluster.agent.system.executor_socket import AgentEnd, MakeGate
 from picluster.agent.system.order_file import OrderFile
 from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.agent.system.stop_locks import StopLockFiles
 from picluster.core.interfaces import AddressKeeper, Clock, TcpClients
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME
@@ -137,7 +138,7 @@ def open_ports(settings: AgentConfiguration, identity: Identity, cleanup: ExitSt
     cleanup.callback(clients.close)
     orders = OrderFile(choose_orders_path(settings), settings.inventory.cluster)
     cleanup.callback(orders.close)
-    return Ports(clock, datagrams, beacon, keeper, boot, executor, clients, orders)
+    return Ports(clock, datagrams, beacon, keeper, boot, executor, clients, orders, StopLockFiles(settings.run_dir))
 
 
 def choose_orders_path(settings: AgentConfiguration) -> Path:

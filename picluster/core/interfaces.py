@@ -283,6 +283,24 @@ class OrderCard(Protocol):
         ...
 
 
+class StopLocks(Protocol):
+    """The locks that the processes of a command hold for each order that it owns (`picluster.core.stop_owners`)."""
+
+    def read_orders(self) -> tuple[ServiceOrder, ...]:
+        """Return the orders that were last stored in this boot."""
+        ...
+
+    def store_orders(self, orders: Collection[ServiceOrder]) -> None:
+        """Replace the stored orders, and create their missing locks. Raises OSError."""
+        ...
+
+    def is_in_use(self, order: ServiceOrder) -> bool: ...
+
+    def remove_locks(self, order: ServiceOrder) -> bool:
+        """Remove the order's locks, so that no work can begin under them. Returns False instead while some is under way."""
+        ...
+
+
 class Executor(Protocol):
     """The executor, as the agent sees it: the separate process that starts and stops the services of this node that may not
     run twice."""

@@ -17,7 +17,7 @@ from picluster.errors import ControlError
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import RelayedRequest, Reply
 
-RELAY = """import json, os, socket, sys
+RELAY = """import fcntl, json, os, socket, sys
 print(flush=True)
 for request in sys.stdin.buffer:
     try:
@@ -26,6 +26,8 @@ for request in sys.stdin.buffer:
             agent.connect("/run/picluster/agent.sock")
             agent.sendall(request)
             answer = json.loads(agent.makefile("rb").readline())
+        if "lock" in answer:
+            fcntl.flock(os.open("/run/picluster/" + answer["lock"], os.O_RDONLY), fcntl.LOCK_SH)
     except (FileNotFoundError, ConnectionRefusedError):
         answer = {"error": "its agent does not answer: it is not running", "is_fresh": not os.path.lexists("/opt/picluster")}
     except OSError as error:
@@ -34,7 +36,7 @@ for request in sys.stdin.buffer:
         answer = {"error": "its agent does not answer: it closed the connection"}
     print(json.dumps(answer), flush=True)"""
 """The program that relays requests on the node. It connects for each request, so it outlives a restart of the agent. Its
-first line ends what the login has printed."""
+first line ends what the login has printed. It keeps the locks that answers name, so these end with the login."""
 COMMAND = f"python3 -IS -c {shlex.quote(RELAY)}"
 """The command that starts the relay. With `-IS` nothing is imported from the login's home, and Python starts sooner."""
 ANSWER_TIMEOUT_S = 30.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
@@ -51,12 +52,19 @@ class Agents:
     refuses or does not answer.
     """
 
+    identity = secrets.token_hex(8)
+    """Tells the agents that requests are from this run of a command (`picluster.core.stop_owners`)."""
+
     def __init__(
         self, send: Send, pause: Callable[[float], None] = time.sleep, now_s: Callable[[], float] = time.monotonic
     ) -> None:
         self.ask = send
         self.pause = pause
         self.now_s = now_s
+
+    def can_ask(self, node: str) -> bool:  # noqa: ARG002 (for subclasses)
+        """Return False if a request to this node is known to fail."""
+        return True
 
     def fetch_status(self, node: str | None = None) -> AgentStatus:
         """Ask the agent of the node, or any agent if `node` is None, for its status."""
@@ -268,6 +276,6 @@ def bring_address(agents: Agents, address: str, node: str) -> None:
     """
     holder = holder_of(agents.wait(lambda snapshot: holder_of(snapshot, address)), address)
     if holder not in (node, None):
-        agents.ask(holder, Move(address, node, force=True))
+        agents.ask(holder, Move(address, node, force=True, identity=agents.identity))
     if holder is None or not agents.wait_until_held(address, node):
         raise PiclusterError(f"the address {address} did not move to {node}. See picluster status")

@@ -88,6 +88,9 @@ class Cluster(Agents):
         """Leave these nodes out of later status requests, since another task could not reach them and has reported that."""
         self._unreachable_nodes.update(names)
 
+    def can_ask(self, node: str) -> bool:
+        return node in self._nodes and node not in self._unreachable_nodes
+
     def fetch_statuses(self) -> dict[str, AgentStatus]:
         """Ask the agents for their status, and return the answers by node.
 

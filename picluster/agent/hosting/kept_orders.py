@@ -11,13 +11,15 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from picluster.agent.hosting.manual_orders import ServiceOrders
+from picluster.agent.hosting.owned_orders import OwnedOrders
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.frozen import replace
-from picluster.core.interfaces import BootRecord, OrderCard
+from picluster.core.interfaces import BootRecord, OrderCard, StopLocks
 from picluster.core.majority import is_majority
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import OrderStorage, Service, ServiceOrder, ServiceReport, ServiceState
+from picluster.core.stop_owners import StopOwner
 
 LONGEST_WAIT_NS = 10 * NS_PER_S
 """How long a holder waits for the orders of voters. Some never send any: a gateway that breaks ties, an agent of 0.1.0, and
@@ -29,10 +31,14 @@ STOP_SHOWS_NS = 30 * NS_PER_S
 class KeptOrders(ServiceOrders):
     """The orders of this node. Without a card they last for one boot. No method waits for the card."""
 
-    def __init__(self, boot: BootRecord, card: OrderCard | None, node: str, inventory: Inventory) -> None:
+    def __init__(
+        self, boot: BootRecord, card: OrderCard | None, node: str, inventory: Inventory, locks: StopLocks | None = None
+    ) -> None:
         """Load the orders and marks from the card and from this boot's record, and store the merged orders again."""
         stored = card.stored if card else ()
         super().__init__((*(entry for entry in stored if isinstance(entry, ServiceOrder)), *boot.service_orders()))
+        self.owned = OwnedOrders(locks)
+        self.merge_orders(self.owned.restored)
         self.marks = find_latest_marks(entry for entry in stored if isinstance(entry, AppMark))
         self.absences: dict[str, AppMark] = {}
         """The mark that forbids a service's start, by service."""
@@ -51,8 +57,14 @@ class KeptOrders(ServiceOrders):
                 self.save_orders()
 
     def is_stopped(self, service: str) -> bool:
-        """Return whether the service must not run, because of a stop order or a mark that its app is elsewhere."""
-        return service in self.absences or super().is_stopped(service)
+        """Return whether the service must not run, because of a stop order, a mark that its app is elsewhere, or a command
+        that still works on its data."""
+        return service in self.absences or service in self.owned.unfinished or super().is_stopped(service)
+
+    def get_owner(self, service: str) -> StopOwner | None:
+        """Return the command that has the service to itself, if there is one."""
+        order = self.get_latest_order(service)
+        return self.owned.unfinished.get(service) or (order.owner if order else None)
 
     def use_services(self, services: Collection[Service]) -> None:
         """Remember the services of the present inventory, and compute which of them an app's mark forbids to start."""
@@ -82,7 +94,10 @@ class KeptOrders(ServiceOrders):
         self._released_ns |= dict.fromkeys(self._stopped - stopped, self._boot.uptime_ns())
         self._stopped = stopped
         self._store_on_card()
-        self._boot.remember_service_orders(self)
+        try:
+            self.owned.follow_orders(self)
+        finally:
+            self._boot.remember_service_orders(self)
 
     def get_storage_state(self) -> OrderStorage | None:
         """Return which orders and marks are not yet on the card, and any write error; None without a card."""
@@ -153,6 +168,9 @@ class KeptOrders(ServiceOrders):
 def _lift_temporary_stop(order: ServiceOrder) -> ServiceOrder:
     """Return the order as it applies after a boot, where a stop that does not last is lifted.
 
-    Such a stop keeps its number, so a peer that has stayed on brings it back into force.
+    Such a stop keeps its number, so a peer that has stayed on brings it back into force. So does the order of a command.
     """
+    if order.owner:
+        stays_stopped = order.lasting or (order.owner.then_stopped and not order.stopped)
+        return ServiceOrder(order.service, order.number, stays_stopped, stays_stopped)
     return replace(order, stopped=False) if order.stopped and not order.lasting else order

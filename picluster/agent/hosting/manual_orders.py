@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from picluster.core.frozen import replace
 from picluster.core.model.services import ServiceOrder
+from picluster.core.stop_owners import StopOwner
 
 
 class ServiceOrders:
@@ -31,29 +32,36 @@ class ServiceOrders:
         """Return the latest order to stop or start the service; None if there is none."""
         return self._latest.get(service)
 
-    def give_order(self, service: str, *, stopped: bool, lasting: bool = False) -> None:
+    def give_order(self, service: str, *, stopped: bool, lasting: bool = False, owner: StopOwner | None = None) -> None:
         """Record a new order to stop or start the service, which replaces all earlier ones.
 
         A true `stopped` orders a stop. `lasting` marks that stop to outlast a power cut, and is ignored for a start.
         """
         previous = self._latest.get(service)
-        self.merge_orders([ServiceOrder(service, previous.number + 1 if previous else 1, stopped, stopped and lasting)])
+        number = previous.number + 1 if previous else 1
+        self.merge_orders([ServiceOrder(service, number, stopped, stopped and lasting, owner)])
 
     def merge_orders(self, orders: Iterable[ServiceOrder]) -> list[ServiceOrder]:
         """Take over the orders that are newer than the known ones, and return them. Of two with the same number, as after a
-        network partition, a stop counts more, and a lasting one most. A stop that directly follows a lasting one lasts."""
+        network partition, a command's counts most, and then a stop. A stop lasts if it meets or directly follows a lasting
+        one."""
         new_orders = []
         for order in orders:
             previous = self._latest.get(order.service)
-            if previous is None or _rank_order(order) > _rank_order(previous):
-                keeps_lasting = (
-                    previous is not None and previous.lasting and order.stopped and order.number == previous.number + 1
+            latest = order
+            if previous is not None:
+                loser, latest = sorted((order, previous), key=_rank_order)
+                is_next_to_lasting = loser.lasting and (
+                    loser.number == latest.number or (loser is previous and loser.number + 1 == latest.number)
                 )
-                self._latest[order.service] = replace(order, lasting=True) if keeps_lasting else order
-                new_orders.append(self._latest[order.service])
+                if is_next_to_lasting and latest.stopped and not latest.lasting:
+                    latest = replace(latest, lasting=True)
+            if latest != previous:
+                self._latest[order.service] = latest
+                new_orders.append(latest)
         return new_orders
 
 
-def _rank_order(order: ServiceOrder) -> tuple[int, bool, bool]:
-    """Return the key by which orders compete: the higher number wins, then a stop, then a lasting stop."""
-    return order.number, order.stopped, order.lasting
+def _rank_order(order: ServiceOrder) -> tuple[int, str, bool, bool]:
+    """Return the key by which orders compete. Agents before 0.10.0 pass an order on without its owner."""
+    return order.number, order.owner.identity if order.owner else "", order.stopped, order.lasting

@@ -17,6 +17,7 @@ from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import Event
 from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.core.stop_owners import describe_owner
 
 
 class ServiceChanges:
@@ -67,7 +68,8 @@ class ServiceChanges:
         if absence := self._kept_orders.absences.get(name):
             return f"it {describe_absence(absence)}"
         if self._kept_orders.is_stopped(name):
-            return str(Reason(Code.STOPPED_BY_HAND))
+            owner = self._kept_orders.get_owner(name)
+            return f"stopped for {describe_owner(owner)}" if owner else str(Reason(Code.STOPPED_BY_HAND))
         if report.state is ServiceState.MISSING or report.find_reason(Code.LEASE_KILL):
             return ""
         if any(task.name == name for task in self._tasks.build_run_once_tasks(address)) and (

@@ -147,6 +147,9 @@ class ServiceLeases:
 
     # ── handovers ───────────────────────────────────────────────────────────────────────────────────────────────────
 
+    def explain_pinned_address(self, address: str, identity: str = "") -> str:
+        return self._orders.explain_pinned_address(address, identity)
+
     def list_services_to_copy(self, address: str) -> list[Service]:
         """Return the services of the address whose data the next holder needs from this node.
 

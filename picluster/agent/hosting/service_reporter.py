@@ -149,6 +149,7 @@ class ServiceReporter:
             self._kept_orders.get_storage_state(),
             failed=prospects.failed,
             doubted=prospects.doubted,
+            orders_in_use=self._kept_orders.owned.in_use,
         )
 
     def judge_addresses(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> AddressProspects:

@@ -71,8 +71,8 @@ class ServiceStates:
             return report
         if report.state is ServiceState.STOPPED and maintained and is_held:
             return report.with_state(report.state, Reason(Code.MAINTAINED))
-        is_absent = service.name in self._orders.absences
-        if report.state is ServiceState.STOPPED and self._orders.is_stopped(service.name) and not is_absent:
+        has_other_cause = service.name in self._orders.absences or self._orders.get_owner(service.name)
+        if report.state is ServiceState.STOPPED and self._orders.is_stopped(service.name) and not has_other_cause:
             return report.with_state(report.state, Reason(Code.STOPPED_BY_HAND), *report.reasons)
         if report.state is not ServiceState.RUNNING:
             return report

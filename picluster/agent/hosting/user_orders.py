@@ -1,8 +1,11 @@
-"""Carries out what users order, on this node or on a peer: stops, starts, restarts, marks of apps, and maintenance."""
+"""Carries out what users order, on this node or on a peer: stops, starts, restarts, marks of apps, and maintenance.
+
+An order that a command owns (`picluster.core.stop_owners`) is protected from all others until that command has ended.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from picluster.agent.hosting.executor_tasks import ExecutorTasks
@@ -13,10 +16,15 @@ from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_events import ServiceEvents
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.core.app_marks import MARK_LINE, AppMark, describe_refusal
+from picluster.core.frozen import replace
 from picluster.core.interfaces import BootRecord, Executor
 from picluster.core.model import messages
 from picluster.core.model.executor_messages import Guard, Restart
-from picluster.core.model.services import RunMode, ServiceState
+from picluster.core.model.services import RunMode, ServiceOrder, ServiceState
+from picluster.core.stop_owners import IDENTITY, StopOwner, describe_busy_service
+
+REVIEW_NS = 500_000_000
+LONGEST_OWNER_TEXT = 200
 
 
 class UserOrders:
@@ -46,20 +54,100 @@ class UserOrders:
         """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
         self.restarted: set[str] = set()
         """Services whose restart was ordered, until they have stopped."""
+        self._review_ns = 0
+        self._had_quorum = True
 
-    def give_order(self, service: str, *, stopped: bool, lasting: bool = False) -> None:
+    def give_order(self, service: str, *, stopped: bool, lasting: bool = False, identity: str = "") -> None:
         """Order the service to stop on all nodes if `stopped`, or else let it start again. A `lasting` stop outlasts a power
-        cut.
+        cut, and the stop of a command. Only that command, with its `identity`, may start the service.
 
         Raises ValueError if no service has that name, if the order is not allowed now, and if it cannot be recorded.
         """
-        names = [service.name for service in self._catalog.inventory.services]
-        if service not in names:
-            raise ValueError(f"there is no service {service!r}; available: {', '.join(names) or 'none'}")
+        self._require_service(service)
         self._refuse_in_maintenance(service)
         if not stopped:
             self._refuse_if_absent(service)
-        self._kept_orders.give_order(service, stopped=stopped, lasting=lasting)
+        previous = self._kept_orders.get_latest_order(service)
+        owner = previous.owner if previous and previous.stopped and stopped and lasting else None
+        if self._kept_orders.is_stopped(service) and not (stopped and lasting):
+            self._refuse_if_owned(service, identity)
+        self._record_order(service, stopped=stopped, lasting=lasting, owner=owner)
+
+    def give_owned_order(self, service: str, owner: StopOwner, *, stopped: bool) -> str:
+        """Stop or start the service until the command `owner` has ended. A repetition changes nothing.
+
+        Returns why another command or an update forbids that, or an empty string. Raises ValueError like `give_order`.
+        """
+        text = owner.command + owner.who
+        if not IDENTITY.fullmatch(owner.identity) or not text.isprintable() or len(text) > LONGEST_OWNER_TEXT:
+            raise ValueError(f"an owner needs a hexadecimal identity, and at most {LONGEST_OWNER_TEXT} printable characters")
+        self._require_service(service)
+        if (other := self._find_live_owner(service)) and other.identity != owner.identity:
+            return describe_busy_service(service, other)
+        if self._catalog.is_updating(self._boot.uptime_ns(), service) and owner.pins_address:
+            return f"{service} is being updated. Try again when that has ended"
+        previous = self._kept_orders.get_latest_order(service)
+        if previous and previous.owner and previous.owner.identity == owner.identity and previous.stopped == stopped:
+            self._kept_orders.owned.restart_waits()
+            self._save_order(service)  # its locks may be missing, if the run directory was full
+            return ""
+        if self._kept_orders.is_stopped(service) != stopped:
+            self._refuse_in_maintenance(service)
+        if not stopped:
+            self._refuse_if_absent(service)
+        was_stopped = previous is not None and _is_stopped_without_owner(previous)
+        lasting = previous is not None and (previous.lasting or (was_stopped and not previous.stopped))
+        self._record_order(service, stopped=stopped, lasting=lasting, owner=replace(owner, then_stopped=was_stopped))
+        return ""
+
+    def end_owned_order(self, service: str, identity: str) -> bool:
+        """Take back the order of the command with this identity, if it still counts. Returns whether the service stays
+        stopped. Raises ValueError if that cannot be recorded.
+
+        A service that has left the inventory stays stopped, for the nodes that have missed that.
+        """
+        order = self._kept_orders.get_latest_order(service)
+        if order and order.owner and order.owner.identity == identity:
+            has_left = all(other.name != service for other in self._catalog.inventory.services)
+            stopped = has_left or _is_stopped_without_owner(order)
+            self._record_order(service, stopped=stopped, lasting=order.lasting or not order.stopped)
+        return self._kept_orders.is_stopped(service)
+
+    def review_owned_orders(self, now_ns: int, has_quorum: Callable[[], bool]) -> None:
+        """End the orders of commands that are gone. A node without a majority ends none, since the others may hear them."""
+        owned = self._kept_orders.owned
+        if not owned or now_ns < self._review_ns:
+            return
+        self._review_ns = now_ns + REVIEW_NS
+        in_use = owned.in_use
+        if (is_quorate := has_quorum()) and not self._had_quorum:
+            owned.restart_waits()  # the reports of the returning nodes are still to come
+        self._had_quorum = is_quorate
+        unfinished = set(owned.unfinished)
+        with suppress(OSError):
+            owned.follow_orders(self._kept_orders)
+        if finished := unfinished - owned.unfinished.keys():
+            self.apply_orders(finished)
+        owned.look_for_processes(now_ns, self._states.has_processes)
+        self._outbox.has_news |= owned.in_use != in_use
+        for order in list(self._kept_orders) if is_quorate else ():
+            if order.owner and owned.is_abandoned(now_ns, order):
+                with suppress(ValueError):  # the peers record it as well
+                    self.end_owned_order(order.service, order.owner.identity)
+
+    def explain_pinned_address(self, address: str, identity: str = "") -> str:
+        """Return why the address has to stay on its node, or an empty string. The command `identity` may move it."""
+        for service in self._catalog.inventory.services_of(address):
+            owner = self._find_live_owner(service.name)
+            if owner and owner.pins_address and owner.identity != identity and service.run is RunMode.ONCE:
+                return describe_busy_service(service.name, owner)
+        return ""
+
+    def _record_order(self, service: str, *, stopped: bool, lasting: bool, owner: StopOwner | None = None) -> None:
+        self._kept_orders.give_order(service, stopped=stopped, lasting=lasting, owner=owner)
+        self._save_order(service)
+
+    def _save_order(self, service: str) -> None:
         try:
             self._kept_orders.save_orders()
         except OSError as error:
@@ -72,11 +160,15 @@ class UserOrders:
     def apply_app_marks(self, marks: Collection[AppMark]) -> None:
         """Adopt the newer ones of these marks, which say who has an app, and start or stop its services accordingly.
 
-        Raises ValueError for a mark that cannot be stored.
+        Raises ValueError for a mark that cannot be stored, and for a new one while a command uses the app's data.
         """
         for mark in marks:
             if not MARK_LINE.fullmatch(mark.line):
                 raise ValueError(f"{mark.line!r} is not a valid app mark")
+            if mark.number > self._kept_orders.marks.get(mark.app, replace(mark, number=0)).number:
+                for service in (service for service in self._catalog.inventory.services if service.app_name == mark.app):
+                    if (owner := self._find_live_owner(service.name)) and owner.pins_address:
+                        raise ValueError(describe_busy_service(service.name, owner))
         self.apply_orders(self._kept_orders.learn_marks(marks))
 
     def set_maintenance(self, now_ns: int, nodes: Collection[str], *, on: bool) -> None:
@@ -100,6 +192,7 @@ class UserOrders:
 
     def adopt_peer_orders(self, now_ns: int, summary: messages.Services, sender: str) -> None:
         """Apply the peer's newer orders. It counts towards the majority whose orders must be known before services start."""
+        self._kept_orders.owned.receive_peer_report(now_ns, sender, summary.orders_in_use)
         if self.maintenance.merge_orders(now_ns, summary.maintenance):
             self._apply_maintenance()
             with suppress(OSError):  # the peer has it recorded as well
@@ -116,6 +209,7 @@ class UserOrders:
         self._refuse_in_maintenance(service)
         self._refuse_if_absent(service)
         if self._kept_orders.is_stopped(service):
+            self._refuse_if_owned(service)
             raise ValueError(f"{service} was stopped by hand; start it: picluster services start {service}")
         if not self._ask_to_restart(service):
             raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
@@ -172,6 +266,22 @@ class UserOrders:
             Restart(service)
         )
 
+    def _find_live_owner(self, service: str) -> StopOwner | None:
+        """Return the service's owner, unless it is gone and its order only waits for a majority to end it."""
+        kept_orders = self._kept_orders
+        order = kept_orders.get_latest_order(service)
+        is_abandoned = order and kept_orders.owned.is_abandoned(self._boot.uptime_ns(), order)
+        return kept_orders.owned.unfinished.get(service) if is_abandoned else kept_orders.get_owner(service)
+
+    def _refuse_if_owned(self, service: str, identity: str = "") -> None:
+        if (owner := self._find_live_owner(service)) and owner.identity != identity:
+            raise ValueError(describe_busy_service(service, owner))
+
+    def _require_service(self, service: str) -> None:
+        names = [service.name for service in self._catalog.inventory.services]
+        if service not in names:
+            raise ValueError(f"there is no service {service!r}; available: {', '.join(names) or 'none'}")
+
     def _refuse_if_absent(self, service: str) -> None:
         """Raise ValueError if a mark says that the service's app is not in this cluster now."""
         if absence := self._kept_orders.absences.get(service):
@@ -185,3 +295,8 @@ class UserOrders:
         if maintained:
             problem = f"{maintained[0]} is in maintenance, so picluster does not start or stop {service}"
             raise ValueError(f"{problem}. Use systemctl with {definition.unit} there, or run: picluster maintenance off")
+
+
+def _is_stopped_without_owner(order: ServiceOrder) -> bool:
+    """Return whether the service is stopped once the command that owns the order, if any, has ended."""
+    return order.lasting or order.owner.then_stopped if order.owner else order.stopped

@@ -22,6 +22,8 @@ class WireSupport:
     fallbacks: bool
     """Whether the agent answers probes, and knows that the note of a node on Wi-Fi is no fault."""
     bundles: bool
+    stop_owners: bool
+    """Whether the agent takes orders that a command owns (`picluster.core.stop_owners`)."""
 
 
 @lru_cache(maxsize=16)
@@ -40,4 +42,5 @@ def find_wire_support(version: str) -> WireSupport:
         grant_history=is_at_least(6),
         fallbacks=is_at_least(8),
         bundles=is_at_least(8),
+        stop_owners=is_at_least(10),
     )
