@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
-import platform
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -13,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from picluster.core.console.dialogue import show_message
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.portable.processes import current_user_id
+from picluster.core.portable.users import identify_user
 from picluster.core.texts.layout import format_table
 from picluster.errors import AccessError, OfflineError
 from picluster.provision.commands.chosen_nodes import (
@@ -41,10 +39,7 @@ in twice asks only once."""
 
 def identify_controller() -> str:
     """Return `user@host` for this controller. Other controllers see this name while it holds a lock."""
-    try:
-        return f"{getpass.getuser()}@{platform.node()}"
-    except (KeyError, OSError):  # the user has no name
-        return f"user {current_user_id()}@{platform.node()}"
+    return identify_user()
 
 
 # ── logging in ──────────────────────────────────────────────────────────────────────────────────────────────────────────

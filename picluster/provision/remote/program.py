@@ -14,6 +14,7 @@ from typing import Any
 from picluster.provision.remote.failure import Busy, Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
+from picluster.provision.remote.work_locks import hold_work_locks
 
 HANDLER_MODULES = {
     "facts": "picluster.provision.remote.facts",
@@ -84,7 +85,9 @@ def _dispatch_request(channel: ControllerChannel, request: dict[str, Any]) -> bo
     """Pass a request to the module that handles it, and return whether it succeeded. A failure is reported to the
     controller. Raises `ControllerGone`."""
     try:
-        import_module(_find_handler_module(request)).serve(channel, Node(str(request.get("root", "/"))), request)
+        node = Node(str(request.get("root", "/")))
+        with hold_work_locks(map(node.locate, request.get("work_locks", ()))):
+            import_module(_find_handler_module(request)).serve(channel, node, request)
     except Busy as busy:
         channel.send("busy", who=busy.who, since=busy.since)
     except Failure as failure:

@@ -41,7 +41,7 @@ def control_services(
     from picluster.services.orders.control import change_service_state  # noqa: PLC0415  it is loaded only when an order is given
 
     for name in names if action != "restart" and len(names) > 1 else ():  # the executor keeps their order
-        cluster.ask(None, StartService(name) if action == "start" else StopService(name, lasting))
+        cluster.ask(None, StartService(name, cluster.identity) if action == "start" else StopService(name, lasting))
     views = []
     for name in reversed(names) if action == "stop" else names:
         views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress, watch=watch))

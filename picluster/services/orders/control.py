@@ -13,14 +13,10 @@ from picluster.core.app_marks import describe_refusal
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
 from picluster.core.slow_starts import is_stuck_on_share
+from picluster.core.stop_owners import describe_busy_service
 from picluster.core.texts.services import describe_place, describe_state
 from picluster.errors import ControlError, PiclusterError
 
-REQUESTS: Mapping[str, Callable[[str], Mapping[str, str]]] = {
-    "stop": StopService,
-    "start": StartService,
-    "restart": RestartService,
-}
 Show = Callable[[str], None]
 """Is told what a longer wait is for."""
 Watch = Callable[[ServiceView], None]
@@ -54,13 +50,23 @@ def has_stopped(service: ServiceView) -> bool:
     return service.stopped and not any(report.state in pending_states for report in service.nodes)
 
 
-def refuse_while_ending(snapshot: ClusterSnapshot, names: Iterable[str]) -> None:
-    """Raise ControlError if a stopped service still has processes, as during `services run`. No further stop ends those."""
+def refuse_if_busy(snapshot: ClusterSnapshot, names: Iterable[str], identity: str) -> None:
+    """Raise ControlError if a command without this identity has stopped a service, or a stopped one still has processes."""
     for view in (get_service_view(snapshot, name) for name in names):
-        if view.stopped and any(report.state is ServiceState.STOPPING for report in view.nodes):
+        if view.stopped_for and view.stopped_for.identity != identity:
+            raise ControlError(describe_busy_service(view.name, view.stopped_for))
+        if view.stopped and not view.stopped_for and any(report.state is ServiceState.STOPPING for report in view.nodes):
             raise ControlError(
                 f"{view.name} is still stopping, or a command runs on its data. Try again when that has ended"
             )
+
+
+def await_stop(agents: Agents, name: str, show: Show) -> ServiceView:
+    return _wait_for_service(agents, name, has_stopped, show)
+
+
+def await_start(agents: Agents, name: str, show: Show, watch: Watch) -> ServiceView:
+    return _wait_for_service(agents, name, lambda current: _is_running(current) or _has_failed(current), show, watch)
 
 
 def change_service_state(
@@ -81,22 +87,16 @@ def change_service_state(
     """
     snapshot = agents.fetch_snapshot()
     view = get_service_view(snapshot, name)
-    request = REQUESTS[verb](name)
     if verb == "stop":
         agents.ask(None, StopService(name, lasting))
-        return _wait_for_service(agents, name, has_stopped, show)
+        return await_stop(agents, name, show)
     failed_nodes = [report.node for report in view.nodes if report.state is ServiceState.FAILED]
     if verb == "start":
-        agents.ask(None, request)
+        agents.ask(None, StartService(name, agents.identity))
         if failed_nodes and not view.stopped and not view.runs_on:
             return change_service_state(agents, "restart", name, show=show, watch=watch)
-        return _wait_for_service(agents, name, lambda current: _is_running(current) or _has_failed(current), show, watch)
-    if view.absence:
-        raise ControlError(describe_refusal(view.absence))
-    if view.stopped:
-        raise ControlError(f"{name} was stopped manually; start it: picluster services start {name}")
-    if not list_service_nodes(view):
-        raise ControlError(f"{name} is not running on any node; picluster services shows why")
+        return await_start(agents, name, show, watch)
+    _refuse_impossible_restart(view)
     holder = holder_of(snapshot, view.address)
     if view.run is RunMode.EVERYWHERE:
         return _restart_in_turn(agents, view, holder, show)
@@ -104,7 +104,7 @@ def change_service_state(
     asked_s = agents.now_s()
     for node in dict.fromkeys((*list_service_nodes(view), *failed_nodes)):
         try:
-            agents.ask(node, request)
+            agents.ask(node, RestartService(name))
         except PiclusterError:
             if node == (holder or node):
                 raise
@@ -115,6 +115,17 @@ def change_service_state(
         return any(report.node in current.runs_on and report.for_s <= agents.now_s() - asked_s for report in current.nodes)
 
     return _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current), show, watch)
+
+
+def _refuse_impossible_restart(view: ServiceView) -> None:
+    if view.absence:
+        raise ControlError(describe_refusal(view.absence))
+    if view.stopped_for:
+        raise ControlError(describe_busy_service(view.name, view.stopped_for))
+    if view.stopped:
+        raise ControlError(f"{view.name} was stopped manually; start it: picluster services start {view.name}")
+    if not list_service_nodes(view):
+        raise ControlError(f"{view.name} is not running on any node; picluster services shows why")
 
 
 def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None, show: Show) -> ServiceView:

@@ -12,7 +12,7 @@ from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import QuorumView, ServiceNodeView
 from picluster.errors import AccessError, ControlError
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.orders.control import change_service_state, get_service_view, list_service_nodes, refuse_while_ending
+from picluster.services.orders.control import change_service_state, get_service_view, list_service_nodes, refuse_if_busy
 from tests.controller.shells import Answering, Heard, agents_of, inventory_of
 from tests.dashboard.example import SCENES
 
@@ -174,6 +174,6 @@ def test_the_agent_that_hears_most_is_asked():
 
 
 def test_no_data_is_replaced_under_a_command_of_a_stopped_service():
-    refuse_while_ending(Pretended(home(STOPPED, stopped=True)).snapshot(), ["home"])
+    refuse_if_busy(Pretended(home(STOPPED, stopped=True)).snapshot(), ["home"], "")
     with pytest.raises(ControlError, match="a command runs on its data"):
-        refuse_while_ending(Pretended(home(ServiceState.STOPPING, stopped=True)).snapshot(), ["home"])
+        refuse_if_busy(Pretended(home(ServiceState.STOPPING, stopped=True)).snapshot(), ["home"], "")

@@ -1,0 +1,215 @@
+"""The one way for a command to stop services for its own work (`picluster.core.stop_owners`).
+
+    with OwnedStop(cluster, "services copy", Purpose.CHANGE_DATA) as stop:
+        stop.stop(names)                      nothing else can start them now
+        send(stop.guard(shell), request)      refused if the stop has ended, and delays its end
+        stop.end_and_wait()                   those that ran before run again
+
+The command needs no cleanup of its own. Its login on each node keeps a lock, and the agents end the stop when all are gone.
+"""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Self
+
+from picluster.agent.clients.agents import Agents
+from picluster.agent.requests import EndOwnedOrder, GiveOwnedOrder, StartService, StopService
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.portable.users import identify_user
+from picluster.core.stop_owners import LOCKS_FOLDER_NAME, StopOwner, name_work_lock
+from picluster.core.texts.amounts import join_with_and
+from picluster.errors import ControlError, PiclusterError
+from picluster.failover.wire.releases import find_wire_support
+from picluster.provision.remote.work_locks import STOP_HAS_ENDED
+from picluster.services.orders.control import (
+    Show,
+    Watch,
+    await_start,
+    await_stop,
+    get_service_view,
+    has_stopped,
+    refuse_if_busy,
+)
+
+if TYPE_CHECKING:
+    from picluster.provision.nodes.shell import Answer, Shell
+    from picluster.provision.steps import Blob
+
+LOCKS_DIR = f"/run/picluster/{LOCKS_FOLDER_NAME}"
+JUST_ENDED_S = 4.0
+"""Within this time the agents notice that a command has ended, as after Ctrl-C."""
+
+
+class Purpose(enum.Enum):
+    KEEP_DOWN = enum.auto()
+    """The services must not run. Their addresses may move."""
+    USE_DATA = enum.auto()
+    """Their addresses stay too, and with them the data."""
+    CHANGE_DATA = enum.auto()
+    """A start meanwhile would do harm. Nodes before 0.10.0 cannot rule that out, so they are refused."""
+
+
+class OwnedStop:
+    """The orders that one command gives for its own work. Its methods raise PiclusterError.
+
+    If only nodes before 0.10.0 have a service, it gets ordinary orders, which nothing but `end` takes back.
+    """
+
+    def __init__(self, agents: Agents, command: str, purpose: Purpose, show: Show = lambda _text: None) -> None:
+        self._agents = agents
+        self._purpose = purpose
+        self._show = show
+        self._owner = StopOwner(agents.identity, command, identify_user()[:100], purpose is not Purpose.KEEP_DOWN)
+        self._stopped: list[str] = []
+        self._orders: dict[str, tuple[Sequence[str], bool]] = {}
+        """For each order to take back: the nodes that got it, and whether the service was stopped before."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.end()
+
+    def stop(
+        self, names: Sequence[str], *, takes_over: bool = False, while_stopping: Callable[[], None] = lambda: None
+    ) -> None:
+        """Stop the services, which are in the order of their start, and wait until they have ended.
+
+        A stop that this command owns already is left to the part that has begun it, unless this one `takes_over`.
+        `while_stopping` is called before the wait. A command on a node takes its work locks there, since it has no login.
+        """
+        self._give_orders(names, stopped=True, takes_over=takes_over)
+        self._stopped += [name for name in names if name not in self._stopped]
+        while_stopping()
+        for name in reversed(names):
+            if not has_stopped(await_stop(self._agents, name, self._show)):
+                raise ControlError(f"{name} has not stopped, or a command still runs on its data. See picluster ps")
+
+    def start(self, names: Sequence[str]) -> list[ServiceView]:
+        """Start services that the user has stopped, until the end of the command. Returns their states."""
+        self._give_orders(names, stopped=False, takes_over=False)
+        return self._await_starts(names, lambda _view: None)
+
+    def end(self) -> list[str]:
+        """Put the services back as they were, or as the user has ordered since. Returns those that may run again.
+
+        It raises nothing: what no agent has heard ends with the command.
+        """
+        orders = self._orders
+        self._orders = {}
+        released = []
+        unreachable = set[str]()
+        for name, (nodes, was_stopped) in orders.items():
+            stays_stopped = was_stopped
+            for node in (node for node in nodes if node not in unreachable):
+                try:
+                    stays_stopped = bool(self._agents.ask(node, EndOwnedOrder(name, self._owner.identity))["stopped"])
+                except PiclusterError:
+                    unreachable.add(node)
+            if not nodes:
+                with suppress(PiclusterError):
+                    self._agents.ask(None, StopService(name, lasting=True) if was_stopped else StartService(name))
+            if not stays_stopped:
+                released.append(name)
+        return released
+
+    def end_and_wait(self, watch: Watch = lambda _view: None) -> list[ServiceView]:
+        """Like `end`, but return the states of those services when they have started or failed."""
+        return self._await_starts(self.end(), watch)
+
+    def list_work_locks(self) -> list[str]:
+        """Return the files that a process on a node has to lock while it changes the data of the stopped services."""
+        return [f"{LOCKS_DIR}/{name_work_lock(self._owner.identity, name)}" for name in self._stopped]
+
+    def guard(self, shell: Shell) -> Shell:
+        """Return a shell whose commands and requests hold the work locks, and fail if the stop has ended."""
+        return _GuardedShell(shell, self.list_work_locks())
+
+    def _give_orders(self, names: Sequence[str], *, stopped: bool, takes_over: bool) -> None:
+        def is_free(snapshot: ClusterSnapshot) -> bool:
+            owners = (view.stopped_for for view in snapshot.services if view.name in names)
+            return all(owner is None or owner.identity == self._owner.identity for owner in owners)
+
+        snapshot = self._agents.wait(is_free, JUST_ENDED_S)
+        refuse_if_busy(snapshot, names, self._owner.identity)
+        if self._purpose is Purpose.CHANGE_DATA:
+            refuse_older_nodes(snapshot, names)
+        versions = {node.name: node.version for node in snapshot.nodes}
+        unreachable = set[str]()
+        for view in (get_service_view(snapshot, name) for name in names):
+            able = (report.node for report in view.nodes if _knows_owners(versions.get(report.node)))
+            if nodes := [node for node in able if self._agents.can_ask(node)]:
+                if takes_over or not view.stopped_for:
+                    was_stopped = view.stopped_for.then_stopped if view.stopped_for else view.stopped
+                    self._orders.setdefault(view.name, (nodes, was_stopped))
+                self._ask_each(nodes, GiveOwnedOrder(view.name, self._owner, stopped), unreachable)
+            elif view.stopped != stopped:
+                self._orders.setdefault(view.name, ((), view.stopped))
+                self._agents.ask(None, StopService(view.name) if stopped else StartService(view.name))
+
+    def _ask_each(self, nodes: Sequence[str], request: GiveOwnedOrder, unreachable: set[str]) -> None:
+        """Give the order on each node, so that the command is present on all. Commands ask in the same order, so of two that
+        begin together, one is refused."""
+        failure = ControlError(f"no node of {request.service} answers. See picluster status")
+        for node in (node for node in nodes if node not in unreachable):
+            try:
+                answer = self._agents.ask(node, request)
+            except ControlError as error:
+                failure = error
+                unreachable.add(node)
+            else:
+                if "refusal" in answer:
+                    raise ControlError(answer["refusal"])
+        if unreachable.issuperset(nodes):
+            raise failure
+
+    def _await_starts(self, names: Iterable[str], watch: Watch) -> list[ServiceView]:
+        """The wait ends at a main part that does not start, since others may wait for it."""
+        views = []
+        for name in names:
+            views.append(await_start(self._agents, name, self._show, watch))
+            if not views[-1].runs_on and not views[-1].is_side_part:
+                break
+        return views
+
+
+def refuse_older_nodes(snapshot: ClusterSnapshot, names: Collection[str]) -> None:
+    """Raise ControlError if one of the services may run on a node that would let it start while its data is changed."""
+    hosts = {report.node for view in snapshot.services if view.name in names for report in view.nodes}
+    if older := [node.name for node in snapshot.nodes if node.name in hosts and not _knows_owners(node.version)]:
+        problem = f"picluster on {join_with_and(older)} is too old to keep the app stopped while its data is changed"
+        raise ControlError(f"{problem}. Run picluster upgrade")
+
+
+def _knows_owners(version: str | None) -> bool:
+    return bool(version) and find_wire_support(version).stop_owners
+
+
+class _GuardedShell:
+    def __init__(self, shell: Shell, locks: Sequence[str]) -> None:
+        self._shell = shell
+        self._locks = locks
+        self.exchange = shell.exchange
+        self.close = shell.close
+
+    def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:
+        return self._shell.talk({**request, "work_locks": list(self._locks)}, blobs)
+
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
+        return self._shell.run(self._add_locks(command), emit, root=root, timeout_s=timeout_s)
+
+    def feed(self, command: str, pieces: Iterable[bytes], emit: Callable[[str], None]) -> int:
+        return self._shell.feed(self._add_locks(command), pieces, emit)
+
+    def _add_locks(self, command: str) -> str:
+        """Do in the shell what `picluster.provision.remote.work_locks` does. All processes inherit the locks. Each group's
+        subshell keeps the descriptor that the next one replaces."""
+        refusal = f"{{ echo {shlex.quote(STOP_HAS_ENDED)} >&2; exit 1; }}"
+        for path in map(shlex.quote, self._locks):
+            lock = f"[ -e {path} ] && exec 9<{path} && flock --shared 9 && [ -e {path} ]"
+            command = f"{lock} || {refusal}\n(\n{command}\n); exit"
+        return command
