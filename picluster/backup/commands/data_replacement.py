@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.requests import StartService
 from picluster.backup.commands.chosen_version import describe_version
 from picluster.backup.commands.node_agent import (
     LocalAgent,
@@ -27,22 +26,30 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
 from picluster.provision.remote.edits.restored_layers import fit_layers, read_layer_keys
+from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from picluster.services.orders.control import change_service_state, get_service_view, refuse_while_ending
+from picluster.provision.remote.work_locks import hold_work_locks
+from picluster.services.orders.control import await_start, get_service_view, refuse_if_busy
+from picluster.services.orders.owned_stop import OwnedStop, Purpose, refuse_older_nodes
 
 
 class DataReplacement:
     """One restore that replaces a service's data. The caller has locked the volumes. Every method raises PiclusterError."""
 
-    def __init__(self, node: NodeBackups, service: Service, version: Version, into: Mapping[str, str]) -> None:
+    def __init__(
+        self, node: NodeBackups, service: Service, version: Version, into: Mapping[str, str], identity: str = ""
+    ) -> None:
+        """`identity` is that of a controller's command which has stopped the service for this restore."""
         self._node = node
         self._service = service
         self._version = version
         self._into = into
         self._targets = choose_target_volumes(service, version, into)
         self._agent = LocalAgent()
-        self._users: list[str] = []
-        """The services that run again afterwards."""
+        self._agent.identity = identity or self._agent.identity
+        self._stop = OwnedStop(self._agent, "restore", Purpose.CHANGE_DATA)
+        self._work_locks = ExitStack()
+        self._takes_over_stop = False
         self._is_stopped = False
         self.layer_notes: list[str] = []
         """Sentences on the restored files outside the containers' mounts."""
@@ -53,33 +60,26 @@ class DataReplacement:
         """Stop the services that use the data, back it up, replace it by the version, and start them again. After a failure
         they are started too, and PiclusterError is raised; half restored data then keeps them from running.
 
-        Returns whether all that should run does run, and a sentence for the user. A service that was stopped before stays
-        stopped, unless `then_start` is set. Services that a recovery has held back for this restore are released, and
-        `was_awaited` records whether there were any.
+        Returns whether all that should run does run, and a sentence for the user. A service that the user has stopped stays
+        stopped. With `then_start`, the controller's stop ends here too. Services that a recovery has held back for this
+        restore are released, and `was_awaited` records whether there were any.
         """
         node = self._node
         service = self._service
         snapshot = self._agent.fetch_snapshot()
-        refuse_while_ending(snapshot, node.list_data_users(service))
-        self._users = [
-            name
-            for name in node.list_data_users(service)
-            if not get_service_view(snapshot, name).stopped or (then_start and name == service.name)
-        ]
+        refuse_if_busy(snapshot, node.list_data_users(service), self._agent.identity)
+        refuse_older_nodes(snapshot, node.list_data_users(service))
+        self._takes_over_stop = then_start
         try:
             if node.name not in get_service_view(snapshot, service.name).runs_on:
                 self._stop_users_and_open_volumes()  # or its attempts to start would close the volumes
             undo_note = self._replace_data()
         except PiclusterError as error:
             is_half_restored = any(map(node.data.has_unfinished_restore, service.volumes))
-            node.restoring.discard_downloads(self._targets.values(), in_use=not self._is_stopped)
-            if self._is_stopped:
-                close_copied_volumes(service)
-                for name in self._users:  # the marker keeps them from half of the data, until a restore has finished
-                    if is_half_restored:
-                        self._agent.ask(None, StartService(name))
-                    else:
-                        change_service_state(self._agent, "start", name)
+            with self._stop, self._work_locks:  # the marker keeps the services from half of the data
+                node.restoring.discard_downloads(self._targets.values(), in_use=not self._is_stopped)
+                if self._is_stopped:
+                    close_copied_volumes(service)
             if is_half_restored:
                 app = service.app_name
                 fix = f"{app} will not start until a restore has finished. Run picluster restore {app}"
@@ -87,12 +87,13 @@ class DataReplacement:
             raise
         close_copied_volumes(service)
         self.was_awaited = node.stamps.release_awaited_services(node.list_data_users(service))
+        self._work_locks.close()
         views = []
-        for name in self._users:
+        for name in self._stop.end():
             print_progress(f"starting {name}")
-            views.append(change_service_state(self._agent, "start", name))
+            views.append(await_start(self._agent, name, lambda _text: None, lambda _view: None))
         success_text = f"{service.app_name} was restored to the version from {describe_version(self._version)}"
-        if service.name not in self._users:
+        if all(view.name != service.name for view in views):
             return True, f"✓ {success_text}, and remains stopped."
         all_running = all(view.runs_on for view in views)
         state_text = "; ".join(
@@ -178,10 +179,11 @@ class DataReplacement:
         """
         if self._is_stopped:
             return
+        print_progress(f"stopping {self._service.app_name}")
+        self._stop.stop(
+            self._node.list_data_users(self._service), takes_over=self._takes_over_stop, while_stopping=self._lock_data
+        )
         self._is_stopped = True
-        for name in reversed(self._users):
-            print_progress(f"stopping {name}")
-            change_service_state(self._agent, "stop", name)
         identities = {content.path: content.identity for content in self._version.contents}
         lost_volumes = {path: volume for path, volume in self._targets.items() if read_replicator_state(volume).get("lost")}
         for path, volume in lost_volumes.items():
@@ -191,6 +193,13 @@ class DataReplacement:
         open_copied_volumes(self._service)
         for volume in self._service.volumes:
             self._node.data.check_place(volume)  # until now a service could have put a link there
+
+    def _lock_data(self) -> None:
+        """The locks also show the agent that this process still runs."""
+        try:
+            self._work_locks.enter_context(hold_work_locks(map(Path, self._stop.list_work_locks())))
+        except (Failure, OSError) as error:
+            raise BackupError(str(error)) from error
 
     def _empty_and_refill(self, plan: RestorePlan, undo_plan: RestorePlan | None) -> None:
         """Delete the present data and download the version. If that fails, restore `undo_plan` and raise BackupError."""

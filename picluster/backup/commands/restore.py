@@ -24,7 +24,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from picluster.agent.clients.agents import bring_address
-from picluster.agent.requests import StartService
 from picluster.backup.commands.chosen_services import filter_backed_up_names, resolve_backup_services
 from picluster.backup.commands.chosen_version import (
     VersionChoice,
@@ -39,7 +38,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.options import InvalidValueError, flag, option, repeated
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode
-from picluster.errors import BackupError, PiclusterError
+from picluster.errors import BackupError
 from picluster.inventory.groups import group_of
 
 if TYPE_CHECKING:  # loaded where they are wanted
@@ -72,6 +71,7 @@ class RestoreOptions(VersionOptions):
     any_version: bool = flag("--any-version", help="restore even if a newer version of the service wrote the data")
     yes: bool = flag("-y", "--yes", help="do not ask for confirmation")
     then_start: bool = flag("--then-start", help="")
+    identity: str = option("--identity", default="", metavar="ID", help="")
 
 
 @frozen_dataclass
@@ -93,7 +93,14 @@ def run(options: RestoreOptions) -> int:
     choice = VersionChoice(options.service, options.at_s, options.id, options.source, options.node, options.also)
     destination = Destination(options.to, dict(options.into), options.any_version)
     if options.here:
-        return restore_here(choice, destination, then_start=options.then_start, yes=options.yes, as_json=options.json)
+        return restore_here(
+            choice,
+            destination,
+            then_start=options.then_start,
+            identity=options.identity,
+            yes=options.yes,
+            as_json=options.json,
+        )
     return restore_over_ssh(options.inventory, choice, destination, yes=options.yes, as_json=options.json)
 
 
@@ -127,34 +134,12 @@ def restore_over_ssh(
         if service is None:
             report = data_nodes.ask_node(request, node_name)
         elif confirm(build_restore_question(service, version, node_name, dict(destination.volumes)), yes=yes):
-            with advise_if_left_stopped(data_nodes, service, node_name):
-                report = restore_on_node(data_nodes, service, node_name, request, listings)
+            report = restore_on_node(data_nodes, service, node_name, request, listings)
         else:
             show_message("nothing was done")
             return 0
     show_lines(json.dumps(report.as_json) if as_json else report.text, verbatim=as_json)
     return 0 if report.is_well else 1
-
-
-@contextmanager
-def advise_if_left_stopped(data_nodes: DataNodes, service: Service, node: str) -> Iterator[None]:
-    """Add advice to a BackupError if the other nodes report that the restore on `node` has not started the service again."""
-    from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
-
-    try:
-        yield
-    except BackupError as error:
-        agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
-        agents.skip_nodes([node])
-        try:
-            views = agents.fetch_snapshot().services
-        except PiclusterError:
-            views = ()
-        app = service.app_name
-        if any(view.app_name == app and view.stopped and not (view.absence or view.order_stored_on) for view in views):
-            advice = f"{app} is still stopped. Run picluster start {app}, then repeat the restore"
-            raise BackupError(f"{str(error).rstrip('.')}. {advice}") from error
-        raise
 
 
 def restore_on_node(
@@ -167,8 +152,8 @@ def restore_on_node(
     from picluster.provision.commands.ssh_session import identify_controller  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.provision.nodes.edit_steps import AwaitRestores, run_edit_step  # noqa: PLC0415  as above
 
-    with hold_service_on_node(data_nodes, service, node, listings) as was_stopped:
-        report = data_nodes.ask_node(replace(request, then_start=was_stopped), node)
+    with hold_service_on_node(data_nodes, service, node, listings) as (identity, then_start):
+        report = data_nodes.ask_node(replace(request, identity=identity, then_start=then_start), node)
     if report.was_awaited and service.run is RunMode.ONCE:
         release = AwaitRestores(
             identify_controller(), released=group_of(data_nodes.inventory.services, service.name).services
@@ -190,33 +175,32 @@ def find_service_to_restore(inventory: Inventory, name: str) -> Service:
 
 
 @contextmanager
-def hold_service_on_node(data_nodes: DataNodes, service: Service, node: str, listings: Listings) -> Iterator[bool]:
+def hold_service_on_node(
+    data_nodes: DataNodes, service: Service, node: str, listings: Listings
+) -> Iterator[tuple[str, bool]]:
     """Prepare the restore of a service that runs nowhere: stop it, and bring its address to `node`.
 
-    Yields whether the node has to start the service again. Without this, the address of a service that cannot start goes
-    from node to node, or stays on one without its data. Nothing is done if the service runs, has no address or no moving
-    volumes, or if the node's release is too old.
+    Without this, the address of a service that cannot start goes from node to node, or stays on one without its data. Yields
+    this command's identity if it has stopped the service, and whether the node has to end that stop. A recovery does that
+    itself.
     """
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
-    from picluster.services.orders.control import change_service_state, get_service_view  # noqa: PLC0415  as above
+    from picluster.services.orders.control import get_service_view  # noqa: PLC0415  as above
+    from picluster.services.orders.owned_stop import OwnedStop, Purpose, refuse_older_nodes  # noqa: PLC0415  as above
 
-    if not service.address or not service.moving_volumes or node not in listings or not listings[node].knows_then_start:
-        yield False
-        return
     agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
     agents.skip_nodes(other.name for other in data_nodes.nodes if other.name not in listings)
-    view = get_service_view(agents.fetch_snapshot(), service.name)
-    needs_restart = not view.runs_on and not view.stopped
-    if needs_restart:
-        change_service_state(agents, "stop", service.name)
-    try:
-        if not view.runs_on:
-            bring_address(agents, service.address, node)
-    except PiclusterError:
-        if needs_restart:
-            agents.ask(None, StartService(service.name))
-        raise
-    yield needs_restart
+    snapshot = agents.fetch_snapshot()
+    refuse_older_nodes(snapshot, [service.name])
+    view = get_service_view(snapshot, service.name)
+    is_in_recovery = view.stopped_for is not None and view.stopped_for.identity == agents.identity
+    if view.runs_on or not service.address or not service.moving_volumes:
+        yield agents.identity * is_in_recovery, False
+        return
+    with OwnedStop(agents, "restore", Purpose.CHANGE_DATA) as stop:
+        stop.stop([service.name])
+        bring_address(agents, service.address, node)
+        yield agents.identity, not is_in_recovery
 
 
 def build_restore_question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:
@@ -248,10 +232,12 @@ def describe_paths(service: Service, version: Version, into: Mapping[str, str]) 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def restore_here(choice: VersionChoice, destination: Destination, *, then_start: bool, yes: bool, as_json: bool) -> int:
+def restore_here(
+    choice: VersionChoice, destination: Destination, *, then_start: bool, identity: str, yes: bool, as_json: bool
+) -> int:
     """Extract a version on this node, or after confirmation replace the service's data by it, and print the outcome.
 
-    A stopped service stays stopped unless `then_start` is set. Returns the exit code: 1 if a service should run afterwards
+    `identity` and `then_start` are those of `DataReplacement`. Returns the exit code: 1 if a service should run afterwards
     and does not, else 0. Raises BackupError if the data to replace is in use on another node. `yes` skips the confirmation.
     If the user declines, nothing is restored and the code is 0.
     """
@@ -278,7 +264,7 @@ def restore_here(choice: VersionChoice, destination: Destination, *, then_start:
     if not confirm(build_restore_question(service, version, node.name, into), yes=yes):
         return 0
     with node.data.lock_volumes(service):
-        replacement = DataReplacement(node, service, version, into)
+        replacement = DataReplacement(node, service, version, into, identity)
         is_well, message = replacement.carry_out(then_start=then_start)
     message += describe_paths(service, version, into) + other_version_note
     message += "".join(f"\n! {note}" for note in replacement.layer_notes)
