@@ -24,7 +24,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.root_access import require_root
-from picluster.services.orders.control import change_service_state
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 COPY_S = 600.0
 AGENT_S = 30.0
@@ -32,7 +32,7 @@ AGENT_S = 30.0
 
 
 @contextmanager
-def stop_and_copy_before_shutdown(cluster: Cluster, leaving_nodes: Collection[str]) -> Iterator[set[str]]:
+def stop_and_copy_before_shutdown(cluster: Cluster, leaving_nodes: Collection[str], command: str) -> Iterator[set[str]]:
     """Stop services with copied data and await their last copies, if the leaving nodes take the majority away.
 
     After the block the services are started again. Add the nodes that stay off to the yielded set, so that they are not
@@ -48,7 +48,10 @@ def stop_and_copy_before_shutdown(cluster: Cluster, leaving_nodes: Collection[st
         if services and not is_majority(remaining_voters, configuration.voters):
             hosts = set[str]().union(*_find_hosts(cluster, inventory.node_names, services).values())
             require_root(cluster.pool, (node for node in inventory.nodes if node.name in hosts))  # they may not be leaving
-            hosts = stop_running_services(cluster, inventory.node_names, services, stopped_services)
+            hosts_by_service = _find_hosts(cluster, inventory.node_names, services)
+            stopped_services = list(hosts_by_service)
+            stop_running_services(cluster, inventory.node_names, services, command)
+            hosts = set[str]().union(*hosts_by_service.values())
             volumes = [volume for service in services if service.name in stopped_services for volume in service.volumes]
             await_copies(cluster.pool, (node for node in inventory.nodes if node.name in hosts), volumes)
         yield nodes_staying_off
@@ -63,20 +66,11 @@ def stop_and_copy_before_shutdown(cluster: Cluster, leaving_nodes: Collection[st
             )
 
 
-def stop_running_services(
-    agents: Agents, nodes: Collection[str], services: Sequence[Service], stopped: list[str]
-) -> set[str]:
-    """Stop those services that run on one of the nodes, in reverse order, and return those of the nodes on which they ran.
-
-    Each name is appended to `stopped` before the attempt. Nothing is stopped if no agent answers. Raises PiclusterError if a
-    service does not stop.
-    """
-    hosts = _find_hosts(agents, nodes, services)
-    for name in reversed(hosts):
-        stopped.append(name)
-        if change_service_state(agents, "stop", name).active_on:
-            raise ProvisionError(f"{name} did not stop. See picluster services logs {name}")
-    return set[str]().union(*hosts.values())
+def stop_running_services(agents: Agents, nodes: Collection[str], services: Sequence[Service], command: str) -> None:
+    """Stop those services that run on one of the nodes, until `command` has ended. Nothing is stopped if no agent answers.
+    Raises PiclusterError if a service does not stop."""
+    if names := list(_find_hosts(agents, nodes, services)):
+        OwnedStop(agents, command, Purpose.KEEP_DOWN).stop(names)
 
 
 def _find_hosts(agents: Agents, nodes: Collection[str], services: Sequence[Service]) -> dict[str, set[str]]:
@@ -121,4 +115,4 @@ def _start_stopped_services(cluster: Cluster, node: str, services: Collection[st
     """
     for view in cluster.wait(lambda _snapshot: True, AGENT_S, node).services:
         if view.stopped and view.name in services:
-            cluster.ask(node, StartService(view.name))
+            cluster.ask(node, StartService(view.name, cluster.identity))

@@ -34,7 +34,7 @@ def reboot_all(cluster: Cluster, nodes: Sequence[Node]) -> dict[str, Outcome[Non
         with cluster.drain_node(node.name, leaving_nodes):
             reboot(cluster.pool, node, shell, cluster.pause)
 
-    with stop_and_copy_before_shutdown(cluster, leaving_nodes):
+    with stop_and_copy_before_shutdown(cluster, leaving_nodes, "reboot"):
         return cluster.pool.run_on_each(nodes, drain_and_reboot, math.inf)
 
 
@@ -64,7 +64,7 @@ def shut_down(cluster: Cluster, nodes: Sequence[Node]) -> dict[str, Outcome[None
         with cluster.drain_node(node.name, leaving_nodes):
             _power_off_and_wait(cluster, node, shell)
 
-    with stop_and_copy_before_shutdown(cluster, leaving_nodes) as nodes_staying_off:
+    with stop_and_copy_before_shutdown(cluster, leaving_nodes, "shutdown") as nodes_staying_off:
         for group in filter(None, groups):
             outcomes |= cluster.pool.run_on_each(group, drain_and_power_off, math.inf)
         nodes_staying_off |= {name for name, outcome in outcomes.items() if outcome.ok}

@@ -101,7 +101,7 @@ def run(options: CopyOptions) -> int:
         open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session,
     ):
         stage = partial(_stage_folders, volume, machine, old_folders.values())
-        return swap_data(session, volume, [data_folder.path for data_folder in old_folders], stage)
+        return swap_data(session, volume, [data_folder.path for data_folder in old_folders], stage, command="services copy")
 
 
 def _find_app_with_data(inventory: Inventory, name: str, path: Path) -> AppSource:

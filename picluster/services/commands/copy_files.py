@@ -64,7 +64,7 @@ def run(options: CopyFilesOptions) -> int:
         if options.dry_run and not _is_running(session, service):
             show_lines(f"this would copy {options.source} to {options.destination}; {name} is not running")
             return 0
-        access = stack.enter_context(reach_container(session, service))
+        access = stack.enter_context(reach_container(session, service, "cp"))
         nodes = access.nodes
         if len(nodes) > 1 and options.source == STREAM:
             raise PiclusterError(f"{name} runs on several Pis, and the input can be read only once. Copy a folder instead")

@@ -14,7 +14,7 @@ from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_lines
+from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError, ProvisionError
@@ -22,8 +22,8 @@ from picluster.inventory.groups import group_of
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.services.commands.start_stop import control_services, report_service_results
-from picluster.services.orders.control import get_service_view, refuse_while_ending
+from picluster.services.commands.start_stop import report_service_results
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, SwapIn
 
 
@@ -34,13 +34,15 @@ def swap_data(
     stage: Callable[[Shell], None],
     node: str = "",
     writer: str = "",
+    *,
+    command: str = "services kept --restore",
 ) -> int:
     """Stop the services of the volume, replace these folders in it, print the result, and return the exit code. Services
     that were not stopped before are started again, also after a failure. The owner may be asked for a password.
 
     The replaced data is set aside in the volume. `stage` puts the new data for each folder into
     `picluster.services.volume_data.incoming_data.INCOMING`, on `node` or else on the holder of the address. `writer` is the
-    version mark that the data gets. Raises PiclusterError.
+    version mark that the data gets, and `command` the verb that `ps` names. Raises PiclusterError.
     """
     inventory = session.inventory
     cluster = Cluster(session.pool, session.inventory)
@@ -50,9 +52,11 @@ def swap_data(
     layers = {service.name: service.layer.volume for service in inventory.services if service.layer and "" in folders}
     containers = [container for container, home in layers.items() if home == volume.name]
     swap = SwapIn(identify_controller(), volume.path, volume.is_copied, folders, replaced_folder, writer, containers)
+    stop = OwnedStop(cluster, command, Purpose.CHANGE_DATA, show_progress)
 
-    def stage_and_swap(_node: Node, shell: Shell) -> list[str]:
+    def stage_and_swap(_node: Node, login: Shell) -> list[str]:
         """Stage the new data on the node and swap it into the volume. After a failure, discard what was staged."""
+        shell = stop.guard(login)
         with open_volume(shell, volume, volume_user.name):
             try:
                 stage(shell)
@@ -63,16 +67,8 @@ def swap_data(
                 raise ProvisionError(str(error)) from error
 
     session.ask_for_password(candidate for candidate in inventory.nodes if candidate.name in volume.nodes)
-    snapshot = cluster.fetch_snapshot()
-    refuse_while_ending(snapshot, (service.name for service in group_of(inventory.services, volume_user.name).services))
-    running_names = [
-        service.name
-        for service in group_of(inventory.services, volume_user.name).services
-        if not get_service_view(snapshot, service.name).stopped
-    ]
-    try:
-        if not all(view.stopped and not view.active_on for view in control_services(cluster, "stop", running_names)):
-            raise PiclusterError(f"{name} did not stop, so its data is unchanged. See picluster services")
+    with stop:
+        stop.stop([service.name for service in group_of(inventory.services, volume_user.name).services])
         node = bring_address_to_volume(cluster, volume, str(volume_user.address), node) if volume.is_copied else node
         [outcome] = session.pool.run_on_each(
             [candidate for candidate in inventory.nodes if candidate.name == node], stage_and_swap, math.inf, quietly=True
@@ -87,9 +83,7 @@ def swap_data(
             f"  Its previous data is kept in {volume.path}/{replaced_folder} until you delete it: picluster services kept",
             *(f"! {note}" for note in outcome.value or ()),
         )
-    finally:
-        views = control_services(cluster, "start", running_names)
-    return report_service_results(views, "start")
+        return report_service_results(stop.end_and_wait(), "start")
 
 
 def name_replaced_data(folders: Sequence[str]) -> str:
@@ -123,7 +117,7 @@ def bring_address_to_volume(cluster: Cluster, volume: Volume, address: str, targ
     if holder in nodes_without_data and not target_node:  # an address does not follow the data of stopped services
         target_node = next((node for node in volume.nodes if node not in nodes_without_data), "")
     if holder and target_node not in ("", holder):
-        cluster.ask(holder, Move(address, target_node))
+        cluster.ask(holder, Move(address, target_node, identity=cluster.identity))
         holder = target_node if cluster.wait_until_held(address, target_node) else None
     if holder not in volume.nodes:
         raise PiclusterError(

@@ -19,20 +19,20 @@ import sys
 import tarfile
 import time
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path, PurePosixPath
 
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.requests import StartService
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.dialogue import show_lines, show_message, show_progress
 from picluster.core.console.options import Completion, flag, option, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.core.stop_owners import describe_busy_service
 from picluster.core.texts.services import describe_place
-from picluster.errors import PiclusterError
+from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
@@ -43,7 +43,8 @@ from picluster.services.files.messages import FIXES, CopyOrder
 from picluster.services.files.requests import CopyRequest, UploadFiles
 from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.health.readiness_wait import fetch_last_lines
-from picluster.services.orders.control import change_service_state, get_service_view
+from picluster.services.orders.control import await_start, change_service_state, get_service_view
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.system.editor import edit_in_editor
 from picluster.services.volume_data.volume_files import (
     MOST_BYTES,
@@ -92,28 +93,38 @@ def run(options: EditOptions) -> int:
     new_content = read_source_file(options.source)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
-        files = VolumeFiles(session.pool, inventory, cluster, options.node)
-        try:
-            changed = print_volume_file(files, file) if options.print else edit_volume_file(files, file, new_content)
-        except BaseException:
-            if files.stopped:
-                cluster.ask(None, StartService(name))
-            raise
-        if not changed:
-            if files.stopped:
-                cluster.ask(None, StartService(name))
-            return 0
-        show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
-        return _apply_edit(cluster, name, "start" if files.stopped else "restart" * options.restart, options.service)
+        with OwnedStop(cluster, "edit", Purpose.CHANGE_DATA, show_progress) as stop:
+            files = VolumeFiles(session.pool, inventory, cluster, stop, options.node)
+            if options.print:
+                _print_content(files.read(file), f"{file.volume.path}/{file.path} does not exist on {files.node}")
+                return 0
+            _refuse_if_in_use(cluster, name)
+            if not edit_volume_file(files, file, new_content, partial(_refuse_if_in_use, cluster, name)):
+                return 0
+            show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
+            is_starting = bool(stop.end())
+        return _apply_edit(cluster, name, "start" if is_starting else "restart" * options.restart, options.service)
+
+
+def _refuse_if_in_use(cluster: Cluster, name: str) -> None:
+    """Another command may have opened the volume. A service that the agents do not know yet has no such command."""
+    with suppress(ControlError):
+        views = cluster.fetch_snapshot().services
+        owner = next((view.stopped_for for view in views if view.name == name), None)
+        if owner and owner.identity != cluster.identity:
+            raise ProvisionError(describe_busy_service(name, owner))
 
 
 def _apply_edit(cluster: Cluster, name: str, action: str, typed_name: str) -> int:
-    """`action` is "start" for a service that the edit has stopped, "restart" if the owner wants that, or empty."""
+    """`action` is "start" for a service whose stop has just ended, "restart" if the owner wants that, or empty."""
     if action != "start" and get_service_view(cluster.fetch_snapshot(), name).stopped:
         show_message(f"{name} is still stopped. To start it: picluster services start {typed_name}")
     elif action:
         failed_starts = FailedStarts(partial(fetch_last_lines, cluster), show_lines)
-        view = change_service_state(cluster, action, name, watch=failed_starts.watch)
+        if action == "start":
+            view = await_start(cluster, name, show_progress, failed_starts.watch)
+        else:
+            view = change_service_state(cluster, action, name, watch=failed_starts.watch)
         show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
         failed_starts.report([view], advises=False)
         return 0 if view.runs_on else 1
@@ -127,7 +138,7 @@ def _edit_layer_file(path: Path, inventory: Inventory, service: Service, options
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
         was_up = is_container_up(view := get_service_view(cluster.fetch_snapshot(), service.name))
-        with reach_container(session, service) as access:
+        with reach_container(session, service, "edit") as access:
             file = LayerFile(session, access, service.name, options.file)
             if options.print:
                 _print_content(file.read(), f"{options.file} does not exist in {service.name}")
@@ -203,13 +214,6 @@ def check_size_limit(content: bytes) -> bytes:
     return content
 
 
-def print_volume_file(files: VolumeFiles, file: VolumeFile) -> bool:
-    """Write the file to standard output, and return False, since nothing changes. Raises PiclusterError if it is
-    missing."""
-    _print_content(files.read(file), f"{file.volume.path}/{file.path} does not exist on {files.node}")
-    return False
-
-
 def _print_content(content: bytes | None, if_missing: str) -> None:
     if content is None:
         raise PiclusterError(if_missing)
@@ -217,13 +221,20 @@ def _print_content(content: bytes | None, if_missing: str) -> None:
     sys.stdout.flush()
 
 
-def edit_volume_file(files: VolumeFiles, file: VolumeFile, replacement: bytes | None) -> bool:
+def edit_volume_file(
+    files: VolumeFiles, file: VolumeFile, replacement: bytes | None, before_saving: Callable[[], None] = lambda: None
+) -> bool:
     """Replace the file's content on its node by `replacement`, or with None by what the user saves in an editor.
 
     Returns whether it has changed, and prints a message if not. A missing file is created, unless the user leaves it empty
     in the editor. Raises PiclusterError if the new content is too large.
     """
-    return _edit_content(file.path, files.read(file), replacement, partial(files.replace, file))
+
+    def save(old: bytes | None, new: bytes) -> None:
+        before_saving()
+        files.replace(file, old, new)
+
+    return _edit_content(file.path, files.read(file), replacement, save)
 
 
 def _edit_content(

@@ -6,12 +6,11 @@ import json
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.requests import StopService
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.console.options import flag, option, words
 from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.login_shell import join_words, mark_command, skip_greeting
@@ -30,9 +29,9 @@ from picluster.services.commands.running_container import (
     reach_container,
     refuse_unless_in_control,
 )
-from picluster.services.commands.start_stop import control_services
 from picluster.services.containers.one_off import OneOff
 from picluster.services.orders.control import get_service_view
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 KEEPALIVE = ("-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=4")
 """Without these, the command would wait for ever for a node that has lost its power or its cable."""
@@ -56,7 +55,7 @@ def run(options: RunOptions) -> int:
         cluster = Cluster(session.pool, inventory)
         with (
             _run_dependencies(cluster, [] if options.no_deps else list_dependencies(inventory, [service])),
-            reach_container(session, service) as access,
+            reach_container(session, service, "services run") as access,
         ):
             program, *ssh_options = build_node_ssh_command(inventory, session.secrets, access.nodes[0])
             PROGRESS_LINE.erase()
@@ -82,13 +81,11 @@ def _format_entrypoint(entrypoint: str | None) -> list[str]:
 def _run_dependencies(cluster: Cluster, dependencies: Sequence[Service]) -> Iterator[None]:
     snapshot = cluster.fetch_snapshot()
     stopped = [service for service in dependencies if get_service_view(snapshot, service.name).stopped]
-    with ExitStack() as stack:
+    with OwnedStop(cluster, "services run", Purpose.KEEP_DOWN, show_progress) as orders:
         if names := [service.name for service in stopped]:
             refuse_unless_in_control(snapshot, stopped)
             show_message(f"starting {' and '.join(names)} until the command has ended")
-            for name in names:
-                stack.callback(cluster.ask, None, StopService(name, True))
-            for view in control_services(cluster, "start", names):
+            for view in orders.start(names):
                 if not view.runs_on:
                     raise PiclusterError(f"{view.name} {describe_place(view)}. To run without it, add --no-deps")
         yield

@@ -2,16 +2,15 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar, cast
 
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.requests import StartService
 from picluster.core.app_marks import describe_refusal
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, Service, ServiceState
@@ -19,11 +18,13 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.app_rows import name_container
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.commands.ssh_session import Session
-from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.requests import NodeRequest
+from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import bring_address_to_volume
-from picluster.services.commands.start_stop import control_services, require_services
-from picluster.services.orders.control import get_service_view, has_stopped
+from picluster.services.commands.start_stop import require_services
+from picluster.services.orders.control import get_service_view
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 Value = TypeVar("Value")
 
@@ -69,20 +70,19 @@ class ContainerAccess:
 
 
 @contextmanager
-def reach_container(session: Session, service: Service) -> Iterator[ContainerAccess]:
-    """Yield where the container's data can be used. One that keeps exiting is stopped for the block, since each of its
-    exits would close the volumes."""
+def reach_container(session: Session, service: Service, command: str) -> Iterator[ContainerAccess]:
+    """Yield where the container's data can be used. One that does not run is stopped for the block in the name of
+    `command`. So is one that keeps exiting, since each of its exits would close the volumes."""
     cluster = Cluster(session.pool, session.inventory)
     snapshot = cluster.fetch_snapshot()
     view = get_service_view(snapshot, service.name)
     names: Sequence[str] = view.active_on
-    with ExitStack() as stack:
+    with OwnedStop(cluster, command, Purpose.USE_DATA, show_progress) as stop:
         if is_down := not is_container_up(view):
             refuse_unless_in_control(snapshot, [service], needs_orders=not view.stopped)
             if not view.stopped:
                 show_message(f"{service.name} is not running, and is kept from starting until this has ended")
-                stack.callback(cluster.ask, None, StartService(service.name))
-                stop_services(cluster, [service.name])
+            stop.stop([service.name])
             is_once = service.run is RunMode.ONCE
             able = (report.node for report in view.nodes if report.state is not ServiceState.MISSING)
             names = [bring_address_to_data(cluster, service)] if is_once else list(able)
@@ -123,16 +123,6 @@ def refuse_unless_in_control(snapshot: ClusterSnapshot, services: Sequence[Servi
         raise PiclusterError("no service is stopped or started during maintenance. End it first: picluster maintenance off")
 
 
-def stop_services(cluster: Cluster, names: Sequence[str]) -> None:
-    """Stop the services until they are started again, or all nodes have been off. Raises PiclusterError."""
-    running = [name for name in names if not get_service_view(cluster.fetch_snapshot(), name).stopped]
-    control_services(cluster, "stop", running)
-    snapshot = cluster.fetch_snapshot()
-    for view in (get_service_view(snapshot, name) for name in names):
-        if not has_stopped(view):
-            raise PiclusterError(f"{view.name} has not stopped, or a command still runs on its data. See picluster ps")
-
-
 def bring_address_to_data(cluster: Cluster, service: Service) -> str:
     """Return the node that may open the volumes of a stopped service that runs once. Its address is moved if necessary."""
     if service.volumes:
@@ -142,9 +132,13 @@ def bring_address_to_data(cluster: Cluster, service: Service) -> str:
     raise PiclusterError(f"no node holds the address of {service.name}. See picluster status")
 
 
-def send_to_node(session: Session, name: str, request: NodeRequest[Value]) -> Value:
-    """Raises ProvisionError."""
+def send_to_node(session: Session, name: str, request: NodeRequest[Value], stop: OwnedStop | None = None) -> Value:
+    """Raises ProvisionError, also if the request needs a `stop` that has ended."""
+
+    def send_request(_node: Node, shell: Shell) -> Value:
+        return send(stop.guard(shell) if stop else shell, request)
+
     nodes = [node for node in session.inventory.nodes if node.name == name]
-    if not (outcome := send_quietly(session.pool, nodes, request, math.inf)[name]).ok:
+    if not (outcome := session.pool.run_on_each(nodes, send_request, math.inf, quietly=True)[name]).ok:
         raise ProvisionError(f"{name}: {outcome.failure}")
     return cast("Value", outcome.value)

@@ -1,13 +1,14 @@
 """Reads and replaces a file in a service's volume, on whichever node has the data at that moment.
 
 A copied volume is mounted only while its service runs. If it is not, as after a mistake in that very file, the service is
-stopped by hand, so that nothing else mounts or unmounts the volume meanwhile.
+stopped for the command, so that nothing else mounts or unmounts the volume meanwhile.
 """
 
 from __future__ import annotations
 
 import base64
 import hashlib
+import math
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -17,15 +18,16 @@ from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import VOLUME_CLIENT, Volume, is_within
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, Service, slice_of
 from picluster.errors import PiclusterError, ProvisionError
-from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
 from picluster.provision.nodes.root_access import require_root
-from picluster.provision.nodes.shell import Answer
-from picluster.services.orders.control import change_service_state, get_service_view
+from picluster.provision.nodes.shell import Answer, Shell
+from picluster.services.orders.control import get_service_view
+from picluster.services.orders.owned_stop import OwnedStop
 
 MOST_BYTES = 512 * 1024
 
@@ -126,14 +128,13 @@ class AccessFile(RemoteRequest[FileAnswer]):
 class VolumeFiles:
     """Reads and replaces files in volumes over SSH. Every method raises PiclusterError if it fails."""
 
-    def __init__(self, pool: NodePool, inventory: Inventory, cluster: Agents, node: str = "") -> None:
+    def __init__(self, pool: NodePool, inventory: Inventory, cluster: Agents, stop: OwnedStop, node: str = "") -> None:
         """Prepare the access to the cluster's volumes. `node` chooses among nodes that each have their own data."""
         self._pool = pool
         self._inventory = inventory
         self._cluster = cluster
         self._chosen_node = node
-        self.stopped = False
-        """Whether the service was stopped to reach a file, and so has to be started again."""
+        self._stop = stop
         self.node = ""
         """The node that answered last."""
 
@@ -150,7 +151,7 @@ class VolumeFiles:
         """Send the request to the node that has the file's volume, and return its answer.
 
         If a copied volume is not mounted, this stops the service, moves its address to a node with the data if needed, and
-        mounts the volume for this request. The service stays stopped. Raises ProvisionError if the volume cannot be mounted.
+        mounts the volume for this request. The caller ends the stop. Raises ProvisionError if the volume cannot be mounted.
         """
         service = request.file.service
         volume = request.file.volume
@@ -160,9 +161,7 @@ class VolumeFiles:
         if holder in volume.nodes and not (answer := self._ask_node(holder, request)).is_closed:
             return answer
         require_root(self._pool, (node for node in self._inventory.nodes if node.name in volume.nodes))
-        if not get_service_view(self._cluster.fetch_snapshot(), service.name).stopped:
-            self.stopped = True
-            change_service_state(self._cluster, "stop", service.name)
+        self._stop.stop([service.name])
         answer = self._ask_node(self._move_address_to_data(request.file), replace(request, opens_volume=True))
         if answer.is_closed:
             raise ProvisionError(f"the volume {volume.name} cannot be mounted on {self.node}. See picluster doctor")
@@ -195,7 +194,9 @@ class VolumeFiles:
         if holder in nodes_with_data:
             return holder
         if holder and nodes_with_data:
-            self._cluster.ask(holder, Move(str(service.address), nodes_with_data[0], force=True))
+            self._cluster.ask(
+                holder, Move(str(service.address), nodes_with_data[0], force=True, identity=self._cluster.identity)
+            )
             if self._cluster.wait_until_held(service.address, nodes_with_data[0]):
                 return nodes_with_data[0]
         raise ProvisionError(f"no node with the data of {service.name} holds its address. See picluster services")
@@ -204,7 +205,11 @@ class VolumeFiles:
         """Send the request to the named node, note that node, and return its answer. Raises ProvisionError."""
         self.node = name
         nodes = [node for node in self._inventory.nodes if node.name == name]
-        outcome = send_quietly(self._pool, nodes, request)[name]
+
+        def send_request(_node: Node, shell: Shell) -> FileAnswer:
+            return send(self._stop.guard(shell), request)
+
+        outcome = self._pool.run_on_each(nodes, send_request, math.inf, quietly=True)[name]
         if outcome.value is None:
             raise ProvisionError(f"{name}: {outcome.failure}")
         return outcome.value

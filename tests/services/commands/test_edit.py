@@ -12,6 +12,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.commands.edit import edit_volume_file
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.volume_files import VolumeFiles, locate_volume_file
 from tests.controller.shells import Answering, ChildShell, Heard, agents_of
 from tests.provision.remote.stage import Pretended
@@ -40,7 +41,8 @@ def node(tmp_path):
 @pytest.fixture
 def files(node):
     with NodePool(lambda _node: ChildShell(node, lambda _line, _root: (0, ())), Heard().prompts()) as pool:
-        yield VolumeFiles(pool, INVENTORY, None)
+        agents = agents_of(None)
+        yield VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.CHANGE_DATA))
 
 
 @pytest.mark.parametrize("written", ["a/b.yaml", "/config/a/b.yaml", "/srv/app/a/b.yaml", "./a/../a/b.yaml"])
@@ -109,14 +111,17 @@ class Failed:
 
     def ask(self, _node, request):
         self.holder = request.get("to", self.holder)
-        self.view = replace(self.view, stopped=self.view.stopped or request["do"] == "stop-service")
+        if request["do"] == "stop-service":
+            reports = (replace(self.view.nodes[0], state=ServiceState.STOPPED), self.view.nodes[1])
+            self.view = replace(self.view, stopped=True, nodes=reports)
 
 
 def test_a_failed_service_is_stopped_and_its_volume_opened_where_the_newest_data_is():
     cluster = Failed()
     shells = {"pi1": Answering([{"kind": "file", "content": "b2s="}]), "pi2": Answering([{"kind": "file", "closed": True}])}
     with NodePool(lambda node: shells[node.name], Heard().prompts()) as pool:
-        files = VolumeFiles(pool, INVENTORY, agents_of(cluster))
+        agents = agents_of(cluster)
+        files = VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.CHANGE_DATA))
         assert files.read(locate_volume_file(MOVING, "a")) == b"ok"
-    assert (files.stopped, cluster.view.stopped, cluster.holder) == (True, True, "pi1")
+    assert (cluster.view.stopped, cluster.holder) == (True, "pi1")
     assert shells["pi1"].requests[0]["open"][-3:] == ["open", "moving", "moving"]

@@ -59,7 +59,7 @@ from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.provision.plan import NodePlan
 from picluster.services.commands.saved_app_marks import send_saved_app_marks
-from picluster.services.orders.control import change_service_state
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.volumes.node_requests import GiveUpNewerData
 
 RETRY_ADVICE = "Then run picluster recover again"
@@ -92,6 +92,7 @@ class Recovery:
         self._session = session
         self._settings = settings
         self._agents = Cluster(session.pool, session.inventory)
+        self._stop = OwnedStop(self._agents, "recover", Purpose.KEEP_DOWN)
         self._installed = InstalledServices()
         self._unable: dict[str, str] = {}
         """The reason why no node can run a service, by service."""
@@ -191,12 +192,12 @@ class Recovery:
         return self._unable
 
     def stop(self, service: str) -> None:
-        change_service_state(self._agents, "stop", service)
+        self._stop.stop([service])
 
     def start(self, service: str) -> None:
         """Ask the agents to start the service, unless its app is with Docker."""
         if not any(view.name == service and view.absence for view in self._agents.fetch_snapshot().services):
-            self._agents.ask(None, StartService(service))
+            self._agents.ask(None, StartService(service, self._agents.identity))
 
     def move_address(self, address: str, node: str) -> None:
         bring_address(self._agents, address, node)
@@ -255,6 +256,7 @@ class Recovery:
             has_started = all(view.runs_on for view in snapshot.services if view.name in outcome.started - outcome.down)
             return has_started and all(map(is_expected, _list_outages(snapshot)))
 
+        self._stop.end()
         self._session.watcher.clear_display()
         if self.has_begun:
             relist_backups(self._session.path, state.inventory, list(state.nodes))
