@@ -40,6 +40,7 @@ from picluster.core.model.timing import grant_length_ns
 from picluster.core.texts.services import describe_refusal
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
+from picluster.failover.wire.releases import find_wire_support
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.pool import NodePool, Outcome, Task
 from picluster.provision.nodes.progress import Progress, ProgressKind
@@ -150,7 +151,7 @@ class Cluster(Agents):
         """Return the node whose agent is asked when any agent will do. Raises ControlError if none answers.
 
         Prefers the agent that knows most services, since those of 0.1.0 know none; then the one with most living voters;
-        then one that stores orders.
+        then one that stores orders, and one that knows their owners.
         """
         snapshots = {name: status.cluster for name, status in self.fetch_statuses().items()}
         if not snapshots:
@@ -166,6 +167,7 @@ class Cluster(Agents):
                 len(snapshots[name].services),
                 len(snapshots[name].quorum.alive),
                 name in nodes_storing_orders,
+                any(node.name == name and find_wire_support(node.version).stop_owners for node in snapshots[name].nodes),
             ),
         )
 

@@ -30,7 +30,7 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.work_locks import hold_work_locks
 from picluster.services.orders.control import await_start, get_service_view, refuse_if_busy
-from picluster.services.orders.owned_stop import OwnedStop, Purpose, refuse_older_nodes
+from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 
 class DataReplacement:
@@ -47,7 +47,7 @@ class DataReplacement:
         self._targets = choose_target_volumes(service, version, into)
         self._agent = LocalAgent()
         self._agent.identity = identity or self._agent.identity
-        self._stop = OwnedStop(self._agent, "restore", Purpose.CHANGE_DATA)
+        self._stop = OwnedStop(self._agent, "restore", Purpose.USE_DATA)
         self._work_locks = ExitStack()
         self._takes_over_stop = False
         self._is_stopped = False
@@ -68,7 +68,6 @@ class DataReplacement:
         service = self._service
         snapshot = self._agent.fetch_snapshot()
         refuse_if_busy(snapshot, node.list_data_users(service), self._agent.identity)
-        refuse_older_nodes(snapshot, node.list_data_users(service))
         self._takes_over_stop = then_start
         try:
             if node.name not in get_service_view(snapshot, service.name).runs_on:

@@ -181,26 +181,27 @@ def hold_service_on_node(
     """Prepare the restore of a service that runs nowhere: stop it, and bring its address to `node`.
 
     Without this, the address of a service that cannot start goes from node to node, or stays on one without its data. Yields
-    this command's identity if it has stopped the service, and whether the node has to end that stop. A recovery does that
-    itself.
+    this command's identity if it has stopped the service, and whether the node has to end that stop. It leaves those of
+    the user and of a recovery. A node before 0.10.0 gets no identity, and uses ordinary orders.
     """
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
     from picluster.services.orders.control import get_service_view  # noqa: PLC0415  as above
-    from picluster.services.orders.owned_stop import OwnedStop, Purpose, refuse_older_nodes  # noqa: PLC0415  as above
+    from picluster.services.orders.owned_stop import OwnedStop, Purpose, list_older_nodes  # noqa: PLC0415  as above
 
     agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
     agents.skip_nodes(other.name for other in data_nodes.nodes if other.name not in listings)
     snapshot = agents.fetch_snapshot()
-    refuse_older_nodes(snapshot, [service.name])
     view = get_service_view(snapshot, service.name)
     is_in_recovery = view.stopped_for is not None and view.stopped_for.identity == agents.identity
-    if view.runs_on or not service.address or not service.moving_volumes:
-        yield agents.identity * is_in_recovery, False
+    identity = "" if node in list_older_nodes(snapshot) else agents.identity
+    can_restart = node in listings and listings[node].knows_then_start
+    if view.runs_on or not service.address or not service.moving_volumes or not can_restart:
+        yield identity if is_in_recovery else "", False
         return
-    with OwnedStop(agents, "restore", Purpose.CHANGE_DATA) as stop:
+    with OwnedStop(agents, "restore", Purpose.USE_DATA) as stop:
         stop.stop([service.name])
         bring_address(agents, service.address, node)
-        yield agents.identity, not is_in_recovery
+        yield identity, not view.stopped
 
 
 def build_restore_question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:

@@ -93,7 +93,7 @@ def run(options: EditOptions) -> int:
     new_content = read_source_file(options.source)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
-        with OwnedStop(cluster, "edit", Purpose.CHANGE_DATA, show_progress) as stop:
+        with OwnedStop(cluster, "edit", Purpose.USE_DATA, show_progress) as stop:
             files = VolumeFiles(session.pool, inventory, cluster, stop, options.node)
             if options.print:
                 _print_content(files.read(file), f"{file.volume.path}/{file.path} does not exist on {files.node}")

@@ -80,7 +80,7 @@ class _Recreator:
         self._session = session
         self._cluster = cluster
         self._order = order
-        self._stop = OwnedStop(cluster, "up --force-recreate", Purpose.CHANGE_DATA, show_progress)
+        self._stop = OwnedStop(cluster, "up --force-recreate", Purpose.USE_DATA, show_progress)
         self._sizes: dict[str, LayerSize] = {}
         self._deletes: dict[str, bool] = {}
         self._requested: dict[Service, str] = {}

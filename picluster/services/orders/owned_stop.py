@@ -1,8 +1,8 @@
 """The one way for a command to stop services for its own work (`picluster.core.stop_owners`).
 
-    with OwnedStop(cluster, "services copy", Purpose.CHANGE_DATA) as stop:
+    with OwnedStop(cluster, "services copy", Purpose.USE_DATA) as stop:
         stop.stop(names)                      nothing else can start them now
-        send(stop.guard(shell), request)      refused if the stop has ended, and delays its end
+        send(stop.guard(node, shell), …)      refused if the stop has ended, and delays its end
         stop.end_and_wait()                   those that ran before run again
 
 The command needs no cleanup of its own. Its login on each node keeps a lock, and the agents end the stop when all are gone.
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import enum
 import shlex
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Self
 
@@ -21,7 +21,6 @@ from picluster.agent.requests import EndOwnedOrder, GiveOwnedOrder, StartService
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.portable.users import identify_user
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, StopOwner, name_work_lock
-from picluster.core.texts.amounts import join_with_and
 from picluster.errors import ControlError, PiclusterError
 from picluster.failover.wire.releases import find_wire_support
 from picluster.provision.remote.work_locks import STOP_HAS_ENDED
@@ -49,8 +48,6 @@ class Purpose(enum.Enum):
     """The services must not run. Their addresses may move."""
     USE_DATA = enum.auto()
     """Their addresses stay too, and with them the data."""
-    CHANGE_DATA = enum.auto()
-    """A start meanwhile would do harm. Nodes before 0.10.0 cannot rule that out, so they are refused."""
 
 
 class OwnedStop:
@@ -61,10 +58,11 @@ class OwnedStop:
 
     def __init__(self, agents: Agents, command: str, purpose: Purpose, show: Show = lambda _text: None) -> None:
         self._agents = agents
-        self._purpose = purpose
         self._show = show
-        self._owner = StopOwner(agents.identity, command, identify_user()[:100], purpose is not Purpose.KEEP_DOWN)
-        self._stopped: list[str] = []
+        self._owner = StopOwner(agents.identity, command, identify_user()[:100], purpose is Purpose.USE_DATA)
+        self._locked: list[str] = []
+        """The stopped services for which the nodes have lock files."""
+        self._older_nodes = set[str]()
         self._orders: dict[str, tuple[Sequence[str], bool]] = {}
         """For each order to take back: the nodes that got it, and whether the service was stopped before."""
 
@@ -83,7 +81,6 @@ class OwnedStop:
         `while_stopping` is called before the wait. A command on a node takes its work locks there, since it has no login.
         """
         self._give_orders(names, stopped=True, takes_over=takes_over)
-        self._stopped += [name for name in names if name not in self._stopped]
         while_stopping()
         for name in reversed(names):
             if not has_stopped(await_stop(self._agents, name, self._show)):
@@ -112,7 +109,7 @@ class OwnedStop:
                     unreachable.add(node)
             if not nodes:
                 with suppress(PiclusterError):
-                    self._agents.ask(None, StopService(name, lasting=True) if was_stopped else StartService(name))
+                    stays_stopped = self._undo_ordinary_order(name, was_stopped=was_stopped)
             if not stays_stopped:
                 released.append(name)
         return released
@@ -123,11 +120,19 @@ class OwnedStop:
 
     def list_work_locks(self) -> list[str]:
         """Return the files that a process on a node has to lock while it changes the data of the stopped services."""
-        return [f"{LOCKS_DIR}/{name_work_lock(self._owner.identity, name)}" for name in self._stopped]
+        return [f"{LOCKS_DIR}/{name_work_lock(self._owner.identity, name)}" for name in self._locked]
 
-    def guard(self, shell: Shell) -> Shell:
-        """Return a shell whose commands and requests hold the work locks, and fail if the stop has ended."""
-        return _GuardedShell(shell, self.list_work_locks())
+    def guard(self, node: str, shell: Shell) -> Shell:
+        """Return a shell on the node whose commands and requests hold the work locks, and fail if the stop has ended."""
+        return shell if node in self._older_nodes else _GuardedShell(shell, self.list_work_locks())
+
+    def _undo_ordinary_order(self, name: str, *, was_stopped: bool) -> bool:
+        """Return whether the service stays stopped. Only the user's stops are stored on the cards."""
+        view = get_service_view(self._agents.fetch_snapshot(), name)
+        if view.stopped and view.order_stored_on:
+            return True
+        self._agents.ask(None, StopService(name, lasting=True) if was_stopped else StartService(name))
+        return was_stopped
 
     def _give_orders(self, names: Sequence[str], *, stopped: bool, takes_over: bool) -> None:
         def is_free(snapshot: ClusterSnapshot) -> bool:
@@ -136,17 +141,18 @@ class OwnedStop:
 
         snapshot = self._agents.wait(is_free, JUST_ENDED_S)
         refuse_if_busy(snapshot, names, self._owner.identity)
-        if self._purpose is Purpose.CHANGE_DATA:
-            refuse_older_nodes(snapshot, names)
-        versions = {node.name: node.version for node in snapshot.nodes}
+        self._older_nodes = list_older_nodes(snapshot)
+        newer_nodes = {node.name for node in snapshot.nodes if node.version} - self._older_nodes
         unreachable = set[str]()
         for view in (get_service_view(snapshot, name) for name in names):
-            able = (report.node for report in view.nodes if _knows_owners(versions.get(report.node)))
+            able = (report.node for report in view.nodes if report.node in newer_nodes)
             if nodes := [node for node in able if self._agents.can_ask(node)]:
                 if takes_over or not view.stopped_for:
                     was_stopped = view.stopped_for.then_stopped if view.stopped_for else view.stopped
                     self._orders.setdefault(view.name, (nodes, was_stopped))
                 self._ask_each(nodes, GiveOwnedOrder(view.name, self._owner, stopped), unreachable)
+                if stopped and view.name not in self._locked:
+                    self._locked.append(view.name)
             elif view.stopped != stopped:
                 self._orders.setdefault(view.name, ((), view.stopped))
                 self._agents.ask(None, StopService(view.name) if stopped else StartService(view.name))
@@ -177,16 +183,9 @@ class OwnedStop:
         return views
 
 
-def refuse_older_nodes(snapshot: ClusterSnapshot, names: Collection[str]) -> None:
-    """Raise ControlError if one of the services may run on a node that would let it start while its data is changed."""
-    hosts = {report.node for view in snapshot.services if view.name in names for report in view.nodes}
-    if older := [node.name for node in snapshot.nodes if node.name in hosts and not _knows_owners(node.version)]:
-        problem = f"picluster on {join_with_and(older)} is too old to keep the app stopped while its data is changed"
-        raise ControlError(f"{problem}. Run picluster upgrade")
-
-
-def _knows_owners(version: str | None) -> bool:
-    return bool(version) and find_wire_support(version).stop_owners
+def list_older_nodes(snapshot: ClusterSnapshot) -> set[str]:
+    """Return the nodes whose release knows no owners. They obey an owned order, but have no locks and do not protect it."""
+    return {node.name for node in snapshot.nodes if node.version and not find_wire_support(node.version).stop_owners}
 
 
 class _GuardedShell:

@@ -42,7 +42,7 @@ def node(tmp_path):
 def files(node):
     with NodePool(lambda _node: ChildShell(node, lambda _line, _root: (0, ())), Heard().prompts()) as pool:
         agents = agents_of(None)
-        yield VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.CHANGE_DATA))
+        yield VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.USE_DATA))
 
 
 @pytest.mark.parametrize("written", ["a/b.yaml", "/config/a/b.yaml", "/srv/app/a/b.yaml", "./a/../a/b.yaml"])
@@ -121,7 +121,7 @@ def test_a_failed_service_is_stopped_and_its_volume_opened_where_the_newest_data
     shells = {"pi1": Answering([{"kind": "file", "content": "b2s="}]), "pi2": Answering([{"kind": "file", "closed": True}])}
     with NodePool(lambda node: shells[node.name], Heard().prompts()) as pool:
         agents = agents_of(cluster)
-        files = VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.CHANGE_DATA))
+        files = VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.USE_DATA))
         assert files.read(locate_volume_file(MOVING, "a")) == b"ok"
     assert (cluster.view.stopped, cluster.holder) == (True, "pi1")
     assert shells["pi1"].requests[0]["open"][-3:] == ["open", "moving", "moving"]
