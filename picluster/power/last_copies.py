@@ -114,5 +114,5 @@ def _start_stopped_services(cluster: Cluster, node: str, services: Collection[st
     A boot forgets the order to stop, but the node may have heard it again from a node that went down later.
     """
     for view in cluster.wait(lambda _snapshot: True, AGENT_S, node).services:
-        if view.stopped and view.name in services:
+        if view.stopped and view.name in services and not view.order_stored_on:  # or the user has stopped it meanwhile
             cluster.ask(node, StartService(view.name, cluster.identity))

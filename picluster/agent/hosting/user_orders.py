@@ -59,7 +59,8 @@ class UserOrders:
 
     def give_order(self, service: str, *, stopped: bool, lasting: bool = False, identity: str = "") -> None:
         """Order the service to stop on all nodes if `stopped`, or else let it start again. A `lasting` stop outlasts a power
-        cut, and the stop of a command. Only that command, with its `identity`, may start the service.
+        cut, and the stop of a command. Only that command, with its `identity`, may start the service, and its start is
+        ignored if the user has ordered a stop meanwhile.
 
         Raises ValueError if no service has that name, if the order is not allowed now, and if it cannot be recorded.
         """
@@ -71,6 +72,8 @@ class UserOrders:
         owner = previous.owner if previous and previous.stopped and stopped and lasting else None
         if self._kept_orders.is_stopped(service) and not (stopped and lasting):
             self._refuse_if_owned(service, identity)
+        if previous and previous.owner and previous.owner.identity == identity and _has_user_stopped_meanwhile(previous):
+            return
         self._record_order(service, stopped=stopped, lasting=lasting, owner=owner)
 
     def give_owned_order(self, service: str, owner: StopOwner, *, stopped: bool) -> str:
@@ -295,6 +298,10 @@ class UserOrders:
         if maintained:
             problem = f"{maintained[0]} is in maintenance, so picluster does not start or stop {service}"
             raise ValueError(f"{problem}. Use systemctl with {definition.unit} there, or run: picluster maintenance off")
+
+
+def _has_user_stopped_meanwhile(order: ServiceOrder) -> bool:
+    return order.lasting and order.owner is not None and not order.owner.then_stopped
 
 
 def _is_stopped_without_owner(order: ServiceOrder) -> bool:

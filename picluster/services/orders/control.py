@@ -93,6 +93,8 @@ def change_service_state(
     failed_nodes = [report.node for report in view.nodes if report.state is ServiceState.FAILED]
     if verb == "start":
         agents.ask(None, StartService(name, agents.identity))
+        if view.stopped_for and (latest := get_service_view(agents.fetch_snapshot(), name)).stopped:
+            return latest  # the user has stopped it while this command worked
         if failed_nodes and not view.stopped and not view.runs_on:
             return change_service_state(agents, "restart", name, show=show, watch=watch)
         return await_start(agents, name, show, watch)
