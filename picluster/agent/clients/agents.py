@@ -13,7 +13,9 @@ from picluster.agent.requests import GetStatus, Move, Standby
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceNodeView
 from picluster.core.model.status import AgentStatus, read_status
+from picluster.core.portable.users import identify_user
 from picluster.core.slow_starts import is_stuck_on_share
+from picluster.core.stop_owners import StopOwner
 from picluster.core.texts.services import describe_refusal, describe_state
 from picluster.errors import ControlError, PiclusterError
 
@@ -61,6 +63,9 @@ class Agents:
         self.ask = send
         self.pause = pause
         self.now_s = now_s
+
+    def make_stop_owner(self, command: str, *, pins_address: bool) -> StopOwner:
+        return StopOwner(self.identity, command, identify_user()[:100], pins_address)
 
     def can_ask(self, node: str) -> bool:  # noqa: ARG002 (for subclasses)
         """Return False if a request to this node is known to fail."""

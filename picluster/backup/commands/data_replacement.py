@@ -27,10 +27,13 @@ from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
 from picluster.provision.remote.edits.restored_layers import fit_layers, read_layer_keys
 from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import hold_work_locks
 from picluster.provision.remote.node import Node
-from picluster.provision.remote.work_locks import hold_work_locks
 from picluster.services.orders.control import await_start, get_service_view, refuse_if_busy
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
+
+LATE_LEASE_S = 10.0
+"""A lease that was only renewed late is back within this time."""
 
 
 class DataReplacement:
@@ -139,14 +142,24 @@ class DataReplacement:
             print_progress("backing up its current data")
             unreadable_note = node.job.back_up_before_restore(service)
         replaced_keys = self._read_layer_keys()
+        self._require_lease()
         if plan.beside:
             node.restoring.swap_in_version(service, plan)
         else:
             self._empty_and_refill(plan, node.restoring.plan_undo(service, plan) if keeps_present_data else None)
         self._fit_layers(replaced_keys)
+        self._require_lease()
         if unreadable_note:
             return f" In its previous data, {unreadable_note}."
         return f" To undo it, run picluster restore {service.app_name} again." if keeps_present_data else ""
+
+    def _require_lease(self) -> None:
+        """Nodes that have lost contact with this one end the stop, and start the service on their own copy."""
+        if not any(self._node.list_local_services([self._service.name]) for _ in self._agent.make_wait(LATE_LEASE_S)):
+            app = self._service.app_name
+            raise BackupError(
+                f"{app} has left {self._node.name} during its restore. Run picluster restore {app} again"
+            )
 
     def _read_layer_keys(self) -> dict[str, str]:
         with suppress(OSError):  # damaged data needs its restore most

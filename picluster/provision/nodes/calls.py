@@ -6,7 +6,7 @@ import json
 import math
 import shlex
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -26,6 +26,8 @@ from picluster.provision.nodes.requests import (
     UploadRequest,
 )
 from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.remote.failure import STOP_HAS_ENDED
+from picluster.provision.steps import Blob
 
 Value = TypeVar("Value")
 Report = Callable[[str], None]
@@ -151,6 +153,34 @@ def _run_command(shell: Shell, request: CommandRequest[Value], on_line: Report) 
         if code == EXIT_NO_PERMISSION:
             code = run(request.command(), root=True)
     return request.read(Reply(code, lines=tuple(lines)))
+
+
+class LockingShell:
+    """A shell whose commands and requests hold these work locks (`picluster.core.stop_owners`), or else fail."""
+
+    def __init__(self, shell: Shell, locks: Sequence[str]) -> None:
+        self._shell = shell
+        self._locks = locks
+        self.exchange = shell.exchange
+        self.close = shell.close
+
+    def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:
+        return self._shell.talk({**request, "work_locks": list(self._locks)}, blobs)
+
+    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
+        return self._shell.run(self._add_locks(command), emit, root=root, timeout_s=timeout_s)
+
+    def feed(self, command: str, pieces: Iterable[bytes], emit: Callable[[str], None]) -> int:
+        return self._shell.feed(self._add_locks(command), pieces, emit)
+
+    def _add_locks(self, command: str) -> str:
+        """Do in the shell what `picluster.provision.remote.lock.hold_work_locks` does. All processes inherit the locks. Each
+        subshell keeps the descriptor that the next one replaces."""
+        refusal = f"{{ echo {shlex.quote(STOP_HAS_ENDED)} >&2; exit 1; }}"
+        for path in map(shlex.quote, self._locks):
+            lock = f"[ -e {path} ] && exec 9<{path} && flock --shared 9 && [ -e {path} ]"
+            command = f"{lock} || {refusal}\n(\n{command}\n); exit"
+        return command
 
 
 class _OutputParser:

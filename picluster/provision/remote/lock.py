@@ -1,4 +1,5 @@
-"""A lock, so that one controller at a time changes a node. A second one is told who holds it, and since when.
+"""A lock, so that one controller at a time changes a node. A second one is told who holds it, and since when. Other locks
+keep stopped services from starting while a command works on their data (`picluster.core.stop_owners`).
 
 The kernel releases the lock when the process ends (man 2 flock), so none is left behind. The file's content is only for
 messages; it is in /run, which is empty after a boot.
@@ -11,12 +12,13 @@ import json
 import os
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.card.spare_file import lend_spare_space
-from picluster.provision.remote.failure import Busy, Failure, build_write_failure
+from picluster.provision.remote.failure import STOP_HAS_ENDED, Busy, Failure, build_write_failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
@@ -108,3 +110,18 @@ def _build_busy_error(content: bytes) -> Busy:
         return Busy(str(holder["who"]), float(holder["since"]))
     except (ValueError, TypeError, LookupError):
         return Busy("somebody", time.time())
+
+
+@contextmanager
+def hold_work_locks(paths: Iterable[Path]) -> Iterator[None]:
+    """Raises Failure if the agent has removed one of the files: then the service may be running."""
+    with ExitStack() as stack:
+        for path in paths:
+            try:
+                lock = stack.enter_context(path.open("rb"))
+            except FileNotFoundError:
+                raise Failure(STOP_HAS_ENDED) from None
+            fcntl.flock(lock, fcntl.LOCK_SH)
+            if not os.fstat(lock.fileno()).st_nlink:
+                raise Failure(STOP_HAS_ENDED)
+        yield

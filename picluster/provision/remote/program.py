@@ -12,9 +12,9 @@ from io import BufferedIOBase
 from typing import Any
 
 from picluster.provision.remote.failure import Busy, Failure
+from picluster.provision.remote.lock import hold_work_locks
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
-from picluster.provision.remote.work_locks import hold_work_locks
 
 HANDLER_MODULES = {
     "facts": "picluster.provision.remote.facts",

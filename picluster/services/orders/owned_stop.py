@@ -11,19 +11,16 @@ The command needs no cleanup of its own. Its login on each node keeps a lock, an
 from __future__ import annotations
 
 import enum
-import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Self
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.requests import EndOwnedOrder, GiveOwnedOrder, StartService, StopService
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
-from picluster.core.portable.users import identify_user
-from picluster.core.stop_owners import LOCKS_FOLDER_NAME, StopOwner, name_work_lock
+from picluster.core.stop_owners import LOCKS_FOLDER_NAME, name_work_lock
 from picluster.errors import ControlError, PiclusterError
 from picluster.failover.wire.releases import find_wire_support
-from picluster.provision.remote.work_locks import STOP_HAS_ENDED
 from picluster.services.orders.control import (
     Show,
     Watch,
@@ -35,8 +32,7 @@ from picluster.services.orders.control import (
 )
 
 if TYPE_CHECKING:
-    from picluster.provision.nodes.shell import Answer, Shell
-    from picluster.provision.steps import Blob
+    from picluster.provision.nodes.shell import Shell
 
 LOCKS_DIR = f"/run/picluster/{LOCKS_FOLDER_NAME}"
 JUST_ENDED_S = 4.0
@@ -59,7 +55,7 @@ class OwnedStop:
     def __init__(self, agents: Agents, command: str, purpose: Purpose, show: Show = lambda _text: None) -> None:
         self._agents = agents
         self._show = show
-        self._owner = StopOwner(agents.identity, command, identify_user()[:100], purpose is Purpose.USE_DATA)
+        self._owner = agents.make_stop_owner(command, pins_address=purpose is Purpose.USE_DATA)
         self._locked: list[str] = []
         """The stopped services for which the nodes have lock files."""
         self._older_nodes = set[str]()
@@ -124,12 +120,14 @@ class OwnedStop:
 
     def guard(self, node: str, shell: Shell) -> Shell:
         """Return a shell on the node whose commands and requests hold the work locks, and fail if the stop has ended."""
-        return shell if node in self._older_nodes else _GuardedShell(shell, self.list_work_locks())
+        from picluster.provision.nodes.calls import LockingShell  # noqa: PLC0415  a node needs no SSH
+
+        return shell if node in self._older_nodes else LockingShell(shell, self.list_work_locks())
 
     def _undo_ordinary_order(self, name: str, *, was_stopped: bool) -> bool:
         """Return whether the service stays stopped. Only the user's stops are stored on the cards."""
         view = get_service_view(self._agents.fetch_snapshot(), name)
-        if view.stopped and view.order_stored_on:
+        if view.absence or (view.stopped and view.order_stored_on):
             return True
         self._agents.ask(None, StopService(name, lasting=True) if was_stopped else StartService(name))
         return was_stopped
@@ -186,29 +184,3 @@ class OwnedStop:
 def list_older_nodes(snapshot: ClusterSnapshot) -> set[str]:
     """Return the nodes whose release knows no owners. They obey an owned order, but have no locks and do not protect it."""
     return {node.name for node in snapshot.nodes if node.version and not find_wire_support(node.version).stop_owners}
-
-
-class _GuardedShell:
-    def __init__(self, shell: Shell, locks: Sequence[str]) -> None:
-        self._shell = shell
-        self._locks = locks
-        self.exchange = shell.exchange
-        self.close = shell.close
-
-    def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:
-        return self._shell.talk({**request, "work_locks": list(self._locks)}, blobs)
-
-    def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:
-        return self._shell.run(self._add_locks(command), emit, root=root, timeout_s=timeout_s)
-
-    def feed(self, command: str, pieces: Iterable[bytes], emit: Callable[[str], None]) -> int:
-        return self._shell.feed(self._add_locks(command), pieces, emit)
-
-    def _add_locks(self, command: str) -> str:
-        """Do in the shell what `picluster.provision.remote.work_locks` does. All processes inherit the locks. Each group's
-        subshell keeps the descriptor that the next one replaces."""
-        refusal = f"{{ echo {shlex.quote(STOP_HAS_ENDED)} >&2; exit 1; }}"
-        for path in map(shlex.quote, self._locks):
-            lock = f"[ -e {path} ] && exec 9<{path} && flock --shared 9 && [ -e {path} ]"
-            command = f"{lock} || {refusal}\n(\n{command}\n); exit"
-        return command

@@ -92,7 +92,7 @@ def runner_with(answers):
         ([to.ResumeServices("web")], {}, "services.resume_services"),
         ([COPY], {"volumes": ["pages"]}, "data.request_copy"),
         ([COPY], {"volumes": ["pages"], "refusal": "no image"}, "data.forget member.handle_data_copied"),
-        ([COPY], {}, "data.forget member.handle_data_copied"),
+        ([COPY], {}, "services.explain_pinned_address data.forget member.handle_data_copied"),
     ],
 )
 def test_what_is_done_in_which_order(effects, answers, expected):
