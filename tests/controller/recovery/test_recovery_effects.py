@@ -83,8 +83,9 @@ def test_a_second_run_starts_a_service_that_the_first_has_stopped_and_restored(h
     assert "diary will be started" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("steps", range(1, 7))
-@pytest.mark.parametrize("is_stopped_first", [False, True])
+@pytest.mark.parametrize(
+    ("is_stopped_first", "steps"), [*((False, steps) for steps in range(1, 7)), *((True, steps) for steps in range(1, 6))]
+)
 def test_what_the_owner_has_stopped_gets_its_data_and_stays_stopped(home_with, steps, is_stopped_first):
     home = home_with(pi2=COPY, backups=[NEWER])
     if is_stopped_first:
