@@ -23,6 +23,7 @@ COVERED = {
     "apps/test_databases": "controller/edits apps/mounts runtime",
     "apps/test_foretold_takeovers": "services/rehearsals services/rules agent/hosting core/conditions",
     "apps/test_full_card": "services/card provision/remote/card",
+    "apps/test_interrupted_commands": "agent/hosting services/orders backup/commands",
     "apps/test_life_of_an_app": "services volumes inventory",
     "apps/test_links": "services/links apps/links runtime",
     "apps/test_logs_and_timers": "services/logs services/timers services/install",

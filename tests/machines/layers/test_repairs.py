@@ -168,12 +168,19 @@ def start_and_move_during_a_command(shop):
     pi = shop.find_holder()
     shop.asks("stop shop/web")
     other = "pi2" if pi.name == "pi1" else "pi1"
-    for line in ("start shop", f"move shop --to {other}"):
-        with shop.stage.begun("services", "run", "shop/web", "sh", "-c", WRITE_FOR_EVER) as command:
-            assert shop.stage.says(command, "began")
-            shop.asks(line)
-            assert shop.stage.ended(command) in (137, 143)
-        shop.await_nothing_left(pi)
+    with shop.stage.begun("services", "run", "shop/web", "sh", "-c", WRITE_FOR_EVER) as command:
+        assert shop.stage.says(command, "began")
+        for line in ("start shop", f"move shop --to {other}"):
+            shop.asks(line, 2)
+        command.send_signal(signal.SIGINT)
+        assert shop.stage.ended(command)
+    shop.await_nothing_left(pi)
+    shop.asks("start shop")
+    with shop.stage.begun("services", "run", "shop/web", "sh", "-c", WRITE_FOR_EVER) as command:
+        assert shop.stage.says(command, "began")
+        shop.asks(f"move shop --to {other}")
+        assert shop.stage.ended(command) in (137, 143)
+    shop.await_nothing_left(pi)
     assert shop.find_holder().name == other
 
 
