@@ -12,6 +12,7 @@ from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import Images, serving
 from tests.notifications.receiver import receiving
 
+WORK = "echo began; /bin/busybox sleep 15"
 RESTIC = """#!/bin/sh
 case "$*" in *--tag=before-restore*) while [ -e /run/slow-restic ]; do echo $PPID >/run/restore.pid; sleep 0.2; done;; esac
 exec /usr/bin/restic.real "$@"
@@ -52,7 +53,7 @@ def start_during_a_restore(stage, owner):
 
 def kill_a_command_on_a_stopped_app(stage, owner):
     owner.asks("stop album", 0)
-    with stage.begun("services", "run", "album", "sh", "-c", "echo began; sleep 15") as command:
+    with stage.begun("services", "run", "album", "/bin/busybox", "sh", "-c", WORK) as command:
         assert stage.says(command, "began")
         command.kill()
         owner.asks("start album", 2)
