@@ -64,16 +64,10 @@ class ControlServer:
                 self._set_standby(False)
             case requests.Move(address, to, force, identity):
                 agent.move(address, to, force=force, identity=identity)
-            case requests.GiveOwnedOrder(service, owner, stopped):
-                refusal = agent.services.orders.give_owned_order(service, owner, stopped=stopped)
-                lock = f"{LOCKS_FOLDER_NAME}/{name_command_lock(owner.identity, service)}"
-                return {"refusal": refusal} if refusal else {"lock": lock}
-            case requests.EndOwnedOrder(service, identity):
-                return {"stopped": agent.services.orders.end_owned_order(service, identity)}
+            case requests.GiveOwnedOrder() | requests.EndOwnedOrder():
+                return self._handle_owned_order(request)
             case requests.Measure(seconds):
                 agent.measure_latency(seconds, lambda message: self.callers.queue_reply(caller, encode_answer_line(message)))
-            case requests.HolderPaused(node):
-                agent.await_paused_holder(node)
             case requests.Identify(seconds):
                 agent.identify(seconds)
                 return {"companion": _describe_companion(agent)}
@@ -83,6 +77,14 @@ class ControlServer:
             case _:
                 self._handle_order_or_report(request)
         return None
+
+    def _handle_owned_order(self, request: requests.GiveOwnedOrder | requests.EndOwnedOrder) -> Answer:
+        orders = self._agent.services.orders
+        if isinstance(request, requests.EndOwnedOrder):
+            return {"stopped": orders.end_owned_order(request.service, request.identity)}
+        if refusal := orders.give_owned_order(request.service, request.owner, stopped=request.stopped):
+            return {"refusal": refusal}
+        return {"lock": f"{LOCKS_FOLDER_NAME}/{name_command_lock(request.owner.identity, request.service)}"}
 
     def _answer_reload(self, caller: int, refusal: str) -> None:
         """Tell the caller how its reload has ended: `refusal` is the error, or empty after a success."""
@@ -109,6 +111,8 @@ class ControlServer:
                 agent.services.record_check(
                     now_ns, request.service, request.problem, passed=request.passed, port=request.port
                 )
+            case requests.HolderPaused(node):
+                agent.await_paused_holder(node)
             case requests.PowerIsOff(node, problem):
                 agent.handle_fencing_result(node, problem)
             case requests.Updating(service, seconds):
