@@ -6,7 +6,9 @@ import shlex
 from picluster.provision.software.standalone import SHEBANG
 from tests.support.python import NODE_PYTHON
 
-NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv|etc/picluster/cluster|usr/local/libexec/)")
+NODE_PATH = re.compile(
+    r"/(?:run/|var/lib/|opt/|sys/class/|proc/1/cgroup|etc/resolv|etc/picluster/cluster|usr/local/libexec/)"
+)
 SEARCH_PATH = 'os.environ.get("PATH")'
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from picluster.provision.node_context import NodeContext, list_planned_services
+from picluster.services.firewall.address_owners import list_owner_rules
 from picluster.services.firewall.containers import list_container_rules
 from picluster.services.firewall.service_files import list_service_file_rules
 from picluster.services.links.packet_rules import list_link_rules
@@ -18,6 +19,7 @@ def derive_packet_rules(context: NodeContext) -> str:
     files = context.material.service_files
     lines = (
         *list_container_rules(services),
+        *list_owner_rules(inventory, services),
         *list_link_rules(inventory, services),
         *list_old_address_rules(inventory, context.node),
         *(list_reverse_proxy_rules(inventory, context.node) if runs_reverse_proxy(context) else ()),

@@ -6,13 +6,15 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from picluster.services.firewall.rule_file import BRIDGE, SOURCE
+from picluster.services.firewall.rule_file import ADDRESS, BRIDGE, GROUP, SOURCE
 
 HERE = ("unproved-here", "here")
 AWAY = ("awaited", "leaving", "unproved-there", "given-away")
 """The states of `picluster.core.app_marks`, which is slow to import."""
 OWN_TABLE = "picluster_"
 FORMER_LINK_TABLE = "picluster_moved_"
+ADDRESS_FORMS = {"4": r"((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])\.){4}", "6": r"([0-9a-f]{4}:){7}[0-9a-f]{4}\."}
+"""What an address with a full stop behind it looks like, by version. The companion, which lists them, is not trusted."""
 
 
 class Circumstances(NamedTuple):
@@ -25,6 +27,10 @@ class Circumstances(NamedTuple):
     interfaces: Sequence[str]
     is_cut_off: bool
     """Whether Podman has failed to restore its rules for a container that runs."""
+    slices: Mapping[str, str] | None = None
+    """For each slice that exists: its number, and the expression that matches its sockets. None: there can be none."""
+    heard: Sequence[str] | None = None
+    """The lines of the file with the other nodes' addresses, or None if there is no such file."""
 
 
 def select_commands(lines: Iterable[str], circumstances: Circumstances) -> list[str]:
@@ -42,6 +48,8 @@ def _expand_lines(lines: Iterable[str], circumstances: Circumstances) -> Iterato
         if (
             condition == "always"
             or (condition == "connected" and not circumstances.is_cut_off)
+            or (condition == "slices" and circumstances.slices is not None)
+            or (condition == "unheard" and circumstances.heard is None)
             or (condition == "arrived" and subject in here)
             or (condition == "present" and (subject in here or subject not in away))
         ):
@@ -50,6 +58,12 @@ def _expand_lines(lines: Iterable[str], circumstances: Circumstances) -> Iterato
             yield f"# {subject} {source}"  # its process tells a new control group from an earlier one with the same path
             process, _, expression = source.partition(" ")
             yield command.replace(SOURCE, expression if process.isdigit() else source, 1)
+        elif condition == "slice" and (group := (circumstances.slices or {}).get(subject)):
+            number, _, expression = group.partition(" ")
+            yield from (f"# {subject} {number}", command.replace(GROUP, expression, 1))
+        elif condition == "heard" and (form := ADDRESS_FORMS.get(subject)):
+            addresses = (address for address in circumstances.heard or () if re.fullmatch(form, f"{address}."))
+            yield from (command.replace(ADDRESS, address, 1) for address in addresses)
         elif condition == "bridges":
             yield from (command.replace(BRIDGE, name, 1) for name in circumstances.interfaces if _is_owners_bridge(name))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Collection, Sequence
 
@@ -12,6 +13,8 @@ from picluster.services.firewall.system.files import read_text, write_text
 from picluster.services.firewall.system.programs import run_program, try_program
 
 RESERVED = "/proc/sys/net/ipv4/ip_local_reserved_ports"
+NEEDS_GROUPS = r"socket cgroupv2| picluster_owners arriving .* goto refuse$"
+"""The second kind of rule would refuse the clients of an app whose sockets are not recognised."""
 
 
 def replace_rules(commands: Sequence[str], former_links: Collection[str]) -> None:
@@ -19,8 +22,8 @@ def replace_rules(commands: Sequence[str], former_links: Collection[str]) -> Non
     try:
         _commit(commands, former_links)
     except OSError as error:
-        # A kernel that cannot match control groups loses only the links that need them.
-        _commit([command for command in commands if "socket cgroupv2" not in command], former_links)
+        # A kernel that cannot match control groups loses only the rules that need them.
+        _commit([command for command in commands if not re.search(NEEDS_GROUPS, command)], former_links)
         print(error, file=sys.stderr)
 
 

@@ -7,8 +7,9 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from picluster.services.firewall.rule_file import RULES
+from picluster.services.firewall.rule_file import NODE_ADDRESSES, RULES
 from picluster.services.firewall.selection import Circumstances, have_settings_changed, list_settings, select_commands
+from picluster.services.firewall.system.control_groups import find_slices
 from picluster.services.firewall.system.files import list_folder, read_note, read_text, write_text
 
 STATE = "/run/picluster-firewall"
@@ -76,6 +77,8 @@ def _list_wanted_commands() -> list[str]:
         is_cut_off=any(
             read_note(f"{STATE}/reload.{name}").endswith(" failed") for name in running if f"reload.{name}" in notes
         ),
+        slices=find_slices(),
+        heard=read_note(NODE_ADDRESSES).split("\n") if os.path.exists(NODE_ADDRESSES) else None,
     )
     files = [RULES, *(f"{STATE}/ports.{name}" for name in running if f"ports.{name}" in notes)]
     lines = "\n".join(map(read_text, files)).split("\n")

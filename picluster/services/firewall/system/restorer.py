@@ -10,6 +10,7 @@ from pathlib import Path
 from picluster.services.firewall.lost_rules import confine_flush, lacks_table
 from picluster.services.firewall.rule_file import RULES
 from picluster.services.firewall.selection import list_settings
+from picluster.services.firewall.system.control_groups import list_missing_slices
 from picluster.services.firewall.system.decoy import make_decoy, remove_decoy
 from picluster.services.firewall.system.files import read_note, write_text
 from picluster.services.firewall.system.loader import MARKS, STATE, hold_lock, load_rules, make_state_folder, update_rules
@@ -19,6 +20,7 @@ from picluster.services.firewall.system.programs import run_program, try_program
 REQUEST = "/run/picluster/mend-firewall"
 RESTORED = f"{STATE}/restored"
 POLL_S = 0.2
+SLICES_TIMEOUT_S = 10
 
 
 class _ContainerPart(threading.Thread):
@@ -41,6 +43,7 @@ class _ContainerPart(threading.Thread):
 def restore_rules() -> None:
     """Raises OSError."""
     make_state_folder()
+    _start_slices()
     _restore_own_rules()
     part = _ContainerPart(daemon=True)
     part.start()
@@ -52,6 +55,12 @@ def restore_rules() -> None:
     load_rules()
     if part.error:
         raise part.error
+
+
+def _start_slices() -> None:
+    """Otherwise the first start of each service, which may be a takeover, would have to load the rules again."""
+    if missing := list_missing_slices(read_note(RULES).split("\n")):
+        try_program("timeout", str(SLICES_TIMEOUT_S), "systemctl", "start", "--job-mode=fail", "--", *missing)
 
 
 def _has_changed(path: str) -> bool:
