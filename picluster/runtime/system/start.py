@@ -93,6 +93,8 @@ def _run_podman(name: str, settings: UnitSettings) -> int:
         has_layer = prepare_files(container, settings.preparations, words)
         follow_request(name, has_layer=has_layer)
         if "--network=host" in words:
+            with report_failure("the packet rules cannot be loaded"):
+                packet_rules.prepare_firewall()  # they know the container's sockets by its slice, which may be new
             connect_or_log(name, os.getpid())
         if f"--log-opt=path={log_path(name)}" in words:
             with report_failure("the log cannot be prepared"):
