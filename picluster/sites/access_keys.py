@@ -1,4 +1,4 @@
-"""Reads the keys `users`, `allow` and `https_only` of sites, and finds the ways around them."""
+"""Reads the keys `users`, `allow`, `https_only` and `open_port` of sites, and finds the ways around them."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import Service
 from picluster.inventory.site_paths import EVERYONE, RESERVED, covers_path, find_outer_key, is_site_path, split_site_key
 from picluster.inventory.site_users import LIST_NAME
 from picluster.inventory.value_reader import Table, quote_value
@@ -17,7 +15,7 @@ ALLOW_EXAMPLE = '["192.168.1.0/24"]'
 
 
 def read_path_and_access_rules(site: Site, section: Table) -> Site:
-    """Return the site with its path split off its name, and with `users`, `allow` and `https_only` from its section."""
+    """Return the site with its path split off its name, and with the keys about access from its section."""
     name, path = split_site_key(site.name)
     if not is_site_path(path):
         fix = (
@@ -33,7 +31,23 @@ def read_path_and_access_rules(site: Site, section: Table) -> Site:
     if https_only and (site.listen is not None or "." not in name):
         section.add("https_only", "HTTPS requires a site with a dot in its name and no listen key", "Delete the line")
     users = None if users == EVERYONE else users
-    return replace(site, name=name, path=path, users=users, allow=_read_allow(section), https_only=https_only)
+    is_implied = users is not None and "https_only" not in section
+    if is_implied and "." not in name:
+        fix = f"Rename it, as in {quote_value(f'{name}.home')}. To send passwords unencrypted, set https_only = false"
+        section.warn("users", "nobody can log in, because a login requires HTTPS, and that a name with a dot", fix)
+    site = replace(site, name=name, path=path, users=users, allow=_read_allow(section))
+    return replace(
+        site, https_only=https_only or is_implied, is_https_implied=is_implied, closes_port=_closes_port(site, section)
+    )
+
+
+def _closes_port(site: Site, section: Table) -> bool:
+    """A reserved path only stands in for a program that is not there, so it protects nothing at its port."""
+    is_open = section.read_flag("open_port", default=False)
+    if is_open and site.service is None:
+        section.add("open_port", "picluster cannot close the port of another machine anyway", "Delete the line")
+    is_reserved = section.read_names("allow", ALLOW_EXAMPLE) == (RESERVED,)
+    return site.is_guarded and site.service is not None and not (is_open or is_reserved)
 
 
 def _read_allow(section: Table) -> tuple[str, ...] | None:
@@ -53,7 +67,7 @@ def _read_allow(section: Table) -> tuple[str, ...] | None:
     return tuple(networks)
 
 
-def check_access_rules(sites: Mapping[str, Site], sections: Mapping[str, Table], inventory: Inventory) -> None:
+def check_access_rules(sites: Mapping[str, Site], sections: Mapping[str, Table]) -> None:
     """Record a mistake for each path that would silently drop its site's login or `allow`, and warn of ways around these.
 
     `sites` and `sections` are both by site key. `sections` are the sites' tables in the inventory, and get the findings.
@@ -69,22 +83,12 @@ def check_access_rules(sites: Mapping[str, Site], sections: Mapping[str, Table],
                 fix = f'Repeat its list, or set allow = ["{EVERYONE}"]'
                 section.add("allow", f"required because {outer.key} restricts visitors by address", fix)
         if site.is_guarded:
-            for problem, fix in _find_bypasses(site, sites, inventory):
+            for problem, fix in _find_bypasses(site, sites):
                 section.warn("users" if site.users else "allow", problem, fix)
 
 
-def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) -> Iterator[tuple[str, str]]:
-    """Yield (problem, fix) for each way to reach a guarded site's program unguarded: an open port, or another site.
-
-    `sites` are all sites. They are searched for an unguarded one that leads to the same port under another host name.
-    """
-    for service in (service for service in inventory.services if service.name == site.service):
-        if _is_port_open(service, site.port):
-            fix = "Delete the port from ports in its Compose file" if service.app else "Use the program's own login as well"
-            yield (
-                f"visitors can bypass this access rule at port {site.port} of {service.name}, which is open to your network",
-                fix,
-            )
+def _find_bypasses(site: Site, sites: Mapping[str, Site]) -> Iterator[tuple[str, str]]:
+    """Yield (problem, fix) for each unguarded one of `sites` that leads to a guarded site's port under another name."""
     for twin in sites.values():
         is_same_target = (twin.service, twin.host, twin.port) == (site.service, site.host, site.port)
         if twin.name == site.name or twin.is_guarded or not is_same_target:
@@ -97,13 +101,3 @@ def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) 
 def _find_serving_site(name: str, path: str, sites: Mapping[str, Site]) -> Site | None:
     candidates = (site for site in sites.values() if site.name == name and covers_path(site.path, path))
     return max(candidates, key=lambda site: len(site.path), default=None)
-
-
-def _is_port_open(service: Service, port: int) -> bool:
-    """Return whether the network can reach a port of a service directly, rather than only through the reverse proxy."""
-    container = service.container
-    if container is None or port not in container.door_ports:
-        return True
-    inside = next((published.inside for published in service.ports if published.number == port), port)
-    ranges = (ports for ports in container.network.unmanaged_ports if ports.protocol == "tcp" and not ports.is_loopback)
-    return any(ports.inside <= inside < ports.inside + ports.count for ports in ranges)

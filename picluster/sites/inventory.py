@@ -56,7 +56,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
         for key, section in sections.items()
         if (site := _read_site(key, section, inventory))
     }
-    check_access_rules(sites_by_key, sections, inventory)
+    check_access_rules(sites_by_key, sections)
     http_names = (split_site_key(key)[0] for key, section in sections.items() if "listen" not in section)
     domains = read_domains(root, list(dict.fromkeys(http_names)))
     if not sections:
@@ -101,12 +101,11 @@ def _read_bare_address(
         section = sections[key]
         if not section.read_flag("bare_address", default=False):
             continue
-        paths = [other for other in sites.values() if other.name == site.name]
         if site.path:
             section.add("bare_address", "it applies to a site with all its paths", f"Move the line to the site {site.name}")
         elif site.listen is not None:
             section.add("bare_address", "a site with listen needs no name anyway", "Delete the line")
-        elif any(other.https_only for other in paths):
+        elif any(other.name == site.name and other.https_only and not other.is_https_implied for other in sites.values()):
             section.add("bare_address", "HTTPS needs a name, and the site has https_only", "Delete one of the two")
         elif name is not None:
             section.add("bare_address", f"the site {name} already has the address", "Delete the line in one of the two")
@@ -412,7 +411,7 @@ PART = Section(
         "sites": ("address",),
         "sites.*": (
             *("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https"),
-            *("users", "allow", "https_only", "bare_address"),
+            *("users", "allow", "https_only", "open_port", "bare_address"),
         ),
     },
     kind=Sites,

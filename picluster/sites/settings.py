@@ -49,6 +49,10 @@ class Site:
     """Whether a request by plain HTTP is redirected to HTTPS, before any password is asked for."""
     bare_address: str = ""
     """The reverse proxy's address as the host of a URL, if the site also gets the requests for it. It then needs no DNS."""
+    is_https_implied: bool = False
+    """Whether `https_only` only follows from `users`."""
+    closes_port: bool = False
+    """Whether its access rule also keeps the network from its service's port."""
 
     @property
     def key(self) -> str:
@@ -66,9 +70,14 @@ class Site:
         return self.users is not None or self.allow is not None
 
     @property
+    def needs_no_name(self) -> bool:
+        """Whether it answers at the bare address. HTTPS needs the name."""
+        return bool(self.bare_address) and not self.https_only
+
+    @property
     def url(self) -> str:
         """The URL at which visitors open the site, or `name:port` for plain TCP."""
-        host = self.bare_address or self.name
+        host = self.bare_address if self.needs_no_name else self.name
         return (
             f"{'https' if self.https_only else 'http'}://{host}{self.path.removesuffix(EXACT) or '/'}"
             if self.listen is None
@@ -101,7 +110,7 @@ class Sites:
     @property
     def needed_names(self) -> tuple[str, ...]:
         """The host names that devices have to resolve."""
-        return tuple(dict.fromkeys(site.name for site in self.sites if not site.bare_address))
+        return tuple(dict.fromkeys(site.name for site in self.sites if not site.needs_no_name))
 
     @property
     def http_names(self) -> tuple[str, ...]:

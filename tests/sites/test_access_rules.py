@@ -1,6 +1,8 @@
 """Logins, allowed addresses and paths, through a real HAProxy."""
 
+import http.client
 import subprocess
+from contextlib import closing
 
 import bcrypt
 import pytest
@@ -12,25 +14,28 @@ pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "haproxy", "openssl")]
 
 MAIN = 'to = "127.0.0.60:8001"'
 OTHER = 'to = "127.0.0.60:8002"'
+PLAIN = "https_only = false"
 FRIEND = "127.0.0.77"
 ANNA = "anna:sésame: 1"
 MANY_NETWORKS = [*(f"10.{number}.0.0/16" for number in range(80)), "fd00::/8", "127.0.0.76/31"]
 SITES = f"""[sites]
-"login.home" = {{ {MAIN}, users = "family" }}
+"login.home" = {{ {MAIN}, users = "family", {PLAIN} }}
 "login.home/public/" = {{ {MAIN}, users = "everyone" }}
 "login.home/health$" = {{ {OTHER}, users = "everyone" }}
 "near.home" = {{ {MAIN}, allow = {MANY_NETWORKS} }}
-"both.home" = {{ {MAIN}, allow = ["{FRIEND}"], users = "family" }}
-"locked.home" = {{ {MAIN}, users = "locked" }}
+"both.home" = {{ {MAIN}, allow = ["{FRIEND}"], users = "family", {PLAIN} }}
+"locked.home" = {{ {MAIN}, users = "locked", {PLAIN} }}
 "open.home" = {{ {MAIN} }}
-"open.home/admin/" = {{ {MAIN}, users = "family" }}
+"open.home/admin/" = {{ {MAIN}, users = "family", {PLAIN} }}
 "open.home/admin/help" = {{ {MAIN}, users = "everyone" }}
 "open.home/api" = {{ {OTHER} }}
 "open.home/Setup.php$" = {{ {MAIN}, allow = [] }}
 "one.home" = {{ {MAIN} }}
-"one.home/admin/" = {{ {MAIN}, users = "family" }}
+"one.home/admin/" = {{ {MAIN}, users = "family", {PLAIN} }}
 "one.home/Setup.php$" = {{ {MAIN}, allow = [] }}
 "part.home/only" = {{ {OTHER} }}
+"safe.home" = {{ {MAIN}, users = "family", bare_address = true }}
+"open.home/safe/" = {{ {MAIN}, users = "family" }}
 "tcp.home" = {{ {MAIN}, listen = 15433, allow = ["{FRIEND}"] }}
 """
 SPELLINGS = r"""/admin /admin/ /admin/x?y /admin?y //admin/ ///admin// /ADMIN/ /%61dmin/ /%2561dmin/ /admin%2Fx
@@ -91,6 +96,18 @@ def test_each_visitor_gets_what_the_longest_path_allows(reverse_proxy):
     assert visit(15433, "any", source=FRIEND) == "main"
     with pytest.raises(ConnectionError):
         visit(15433, "any")
+
+
+def test_a_login_is_never_asked_for_by_plain_http(reverse_proxy):
+    for host, path, location in (
+        ("safe.home", "/a?b", "https://safe.home/a?b"),
+        ("192.168.1.50", "/a?b", "https://safe.home/a?b"),
+        ("open.home", "//Safe/x", "https://open.home//Safe/x"),
+    ):
+        with closing(http.client.HTTPConnection("127.0.0.1", reverse_proxy.port, timeout=60)) as connection:
+            connection.request("GET", path, headers={"Host": host, "X-Forwarded-Proto": "https"})
+            response = connection.getresponse()
+        assert (response.status, response.headers["Location"], response.headers["WWW-Authenticate"]) == (307, location, None)
 
 
 def test_no_other_spelling_gets_past_a_guard(reverse_proxy):

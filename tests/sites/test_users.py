@@ -26,6 +26,7 @@ LOGIN = 'users = "family"\n'
     {
         "a path drops the login": (f'{LOGIN}[sites."a.home/x"]\n{TO}', "a.home has a login"),
         "a path drops the addresses": (f'allow = ["::1"]\n[sites."a.home/x"]\n{TO}', "a.home restricts"),
+        "an open port of another machine": (f"{LOGIN}open_port = true", "cannot close the port"),
         "a login for TCP": (f"{LOGIN}listen = 5432", "does not support paths or logins"),
         **{
             f"users {name}": (f'users = "{name}"', "not a valid name for a user list")
@@ -45,11 +46,16 @@ def test_a_doubtful_guard_is_a_mistake(keys, problem):
         load(SITE + keys, "home.toml")
 
 
+def test_a_login_at_a_name_without_a_certificate_stays_closed_until_the_owner_decides():
+    site = f'{CLUSTER}[sites."printer"]\n{TO}{LOGIN}'
+    assert load(site, "home.toml").setting(Sites).sites[0].https_only
+    assert "set https_only = false" in str(list_inventory_warnings(site, "home.toml"))
+    assert list_inventory_warnings(f"{site}https_only = false", "home.toml") == []
+
+
 def test_a_way_past_a_guard_is_named():
     assert list_inventory_warnings(SITE + LOGIN, "home.toml") == []
-    assert "bypass this access rule at port 2342 of photos" in str(
-        list_inventory_warnings(CLUSTER + SITES + LOGIN, "home.toml")
-    )
+    assert list_inventory_warnings(CLUSTER + SITES + LOGIN, "home.toml") == []  # its port is closed
     assert "bypass this access rule via b.home" in str(
         list_inventory_warnings(f'{SITE}{LOGIN}[sites."b.home"]\n{TO}', "home.toml")
     )

@@ -213,6 +213,8 @@ class SitePlan:
             access_rules["allow"] = [EVERYONE]
         if route.access.is_https_only or existing.get(route.key, {}).get("https_only"):
             access_rules["https_only"] = True
+        elif login and ("." not in route.name or existing.get(route.key, {}).get("https_only") is False):
+            access_rules["https_only"] = False  # such a name gets no certificate, or the owner has chosen plain HTTP
         return access_rules
 
     def _plan_users_file(self, login: Login, existing: Mapping[str, Keys]) -> str:

@@ -107,7 +107,7 @@ def test_each_route_gets_one_decision_and_goes_with_its_app(desk, capsys):
         assert said.count(f" {key} becomes ") + said.count(f" {key} cannot become ") == 1, key
     assert "hidden stays with Docker and does not publish port 80" in said
     assert "the password hash of bert, whose new password is in" in said
-    assert said.count("bypass this access rule") == said.count("bypass this access rule at port 9090") == 1
+    assert "bypass this access rule" not in said
     assert "! notes.home/admin cannot become a site" in said
     run("add", "--from=localhost")
     assert read_sites(desk) == MOVED | STAYING
