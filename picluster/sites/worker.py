@@ -15,9 +15,13 @@ from picluster.agent.companion.workers import CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.requests import RestartService, SitesDown
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 from picluster.monitoring.web.page_access import is_served_at
+from picluster.services.firewall.node_addresses import NodeAddresses
+from picluster.services.firewall.rule_file import NODE_ADDRESSES
 from picluster.services.health.called_ports import add_called_ports
+from picluster.services.old_addresses.section import get_old_addresses
 from picluster.services.worker import check_called_ports
 from picluster.sites.backends import agent_port, host_name, list_site_calls
 from picluster.sites.haproxy import NAMES_PORT
@@ -37,6 +41,8 @@ LOOPBACK = ip_network("127.0.0.0/8")
 
 def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionPart]:
     """Yield the companion's thread that answers HAProxy, if the cluster has sites and is not in loopback mode."""
+    if _has_restricted_ports(place.inventory) and place.mode is not Mode.LOOPBACK:
+        yield CompanionPart("node addresses", partial(list_node_addresses, place.node.name, place.run_dir, agent))
     if (sites := place.inventory.setting(Sites)) is not None and place.mode is not Mode.LOOPBACK:
         yield CompanionPart("sites", partial(answer_haproxy, place, agent))
         if called_services := add_called_ports(place.inventory, list_site_calls(place.inventory, sites, place.node)):
@@ -45,6 +51,31 @@ def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionP
         if any(place.node in place.inventory.candidates(reverse_proxy) for reverse_proxy in reverse_proxies):
             yield CompanionPart("guards", partial(confirm_access_rules, place.node.name, agent))
             yield CompanionPart("backends", partial(report_down_sites, place, sites, agent))
+
+
+def _has_restricted_ports(inventory: Inventory) -> bool:
+    sites = inventory.setting(Sites)
+    is_limited = any(ports.senders is not None for ports in get_old_addresses(inventory).ports)
+    return is_limited or any(site.closes_port for site in (sites.sites if sites else ()))
+
+
+def list_node_addresses(node: str, run_dir: Path, agent: AgentClient, file: Path = Path(NODE_ADDRESSES)) -> None:
+    """Keep the file current by which restricted ports admit the other nodes, and have the rules loaded when it changes."""
+    written = file.read_text(encoding="ascii", errors="ignore") if file.exists() else None
+    addresses = NodeAddresses(time.monotonic(), (written or "").split())
+    while not agent.ended:
+        with suppress(ControlError):
+            snapshot = agent.get_snapshot()
+            text = addresses.observe(time.monotonic(), snapshot, node)
+            # An agent that has just started has heard nobody yet.
+            if text != written and (written is not None or snapshot.quorum.is_held):
+                file.with_suffix(".new").write_text(text, encoding="ascii")
+                file.with_suffix(".new").replace(file)
+                (run_dir / FIREWALL_REQUEST).touch()
+                written = text
+        agent.rest(CACHE_S)
+        agent.await_start_queue(FOLLOW_S)
+        agent.wait(FOLLOW_S)
 
 
 def report_down_sites(place: NodeSettings, sites: Sites, agent: AgentClient) -> None:

@@ -165,10 +165,10 @@ def _find_calls(
 
 
 def _list_machine_calls(app: LinkedApp, service: ServiceDraft) -> Iterator[tuple[str, int]]:
-    """Yield the entries of the key `calls` for `localhost` and Docker's gateway."""
+    """Yield the entries of the key `calls` for `localhost`, Docker's gateway and addresses, such as a floating one."""
     loopback = LOOPBACK_NAMES if app.containers[service.name].uses_host_network else ()
     for host, _, port in (call.partition(":") for call in app.keys.calls):
-        if host in loopback or (port and host in (DOCKER_GATEWAY, GATEWAY_NAME)):
+        if host in loopback or (port and (host == GATEWAY_NAME or re.fullmatch(r"[0-9.]+", host))):
             yield host, int(port or 0)
 
 

@@ -91,8 +91,8 @@ def _read_senders(findings: Findings, path: KeyPath, senders: object) -> tuple[s
     if senders == [EVERYONE]:
         return None
     if not senders:
-        fix = f'List the sources, such as ["192.168.1.0/24"] or ["{EVERYONE}"]. To keep the port closed, delete the line'
-        findings.warn(path, f"no device can use this port at {path[1]}", fix)
+        fix = f'List the sources, such as ["192.168.1.0/24"] or ["{EVERYONE}"]'
+        findings.warn(path, f"no device can use this port at {path[1]}, or at its app's own address", fix)
     networks = []
     for sender in senders:
         try:

@@ -384,6 +384,7 @@ ROWS = (
     *rows("sites", ADDRESS + OUTSIDE_SITE, address=('"spare"', '"web"')),
     *rows('sites."notes.home"', f'{APP}{CONTAINER}sites."notes.home".service = "notes"', service=('"notes"', '"box"')),
     *rows('sites."db.home"', f'{APP}sites."db.home" = {{ service = "notes/db", port = 81 }}', port=("81", "82")),
+    *rows('sites."box.home"', f'{SITE}sites."box.home".allow = ["192.168.1.0/24"]\n', open_port=FLAG),
     *rows('sites."nas.home"', OUTSIDE_SITE + DNS, to=('"192.168.1.20:5001"', '"192.168.1.20:5002"')),
     *rows('sites."dns.home"', SPREAD_SITE, port=("8054", "8055"), sticky=FLAG, holder=FLAG),
     *rows(

@@ -79,11 +79,19 @@ def answered(connection, path="/"):
 
 
 def log_in(stage, password):
-    with closing(connected(stage)) as connection:
+    with closing(connected(stage, root=opened(stage, WEB, "/home-root.crt"))) as connection:
         credentials = base64.b64encode(f"anna:{password}".encode()).decode()
         connection.request("GET", "/admin", headers={"Authorization": f"Basic {credentials}"})
         with connection.getresponse() as response:
             return response.status
+
+
+def is_port_open(stage, address):
+    try:
+        with stage.world.controller.enter(), socket.create_connection((address, 2342), timeout=10):
+            return True
+    except ConnectionRefusedError:
+        return False
 
 
 def set_password(stage):
@@ -169,10 +177,13 @@ def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     assert opened(stage, root=root) in stage.names
     assert shown(stage, root) in stage.names
     first = next(name for name in stage.names if name != holding(stage))
+    assert is_port_open(stage, WEB)
     with visited(stage) as answers:
         inventory.write_text(inventory.read_text() + LOGIN)
         old_password = set_password(stage)
         password = set_password(stage)
+        stage.picluster("up", "--yes", most_s=150.0)
+        stage.until(lambda: not is_port_open(stage, WEB), "the login cannot be skipped")
         stage.picluster("standby", first)
         stage.until(lambda: first not in {opened(stage) for _ in range(6)}, "nobody is sent to a node on standby")
         stage.picluster("active", first)
@@ -196,3 +207,4 @@ def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     stage.world.cut(held)
     stage.until(lambda: {opened(stage) for _ in range(9)} == set(stage.names) - {held}, "the others go on")
     assert [log_in(stage, word) for word in (old_password, password)] == [401, 200]
+    assert not is_port_open(stage, WEB)

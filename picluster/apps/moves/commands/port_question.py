@@ -33,16 +33,14 @@ def list_forwarded_ports(proposal: Proposal, host: DockerHost, machine: OldMachi
     guarded, explanation = _find_guarded_ports(host, targets)
     if guarded:
         show_message(
-            "\n".join(
-                (*explanation, f"  That firewall does not apply to traffic that {machine.address} forwards to the Pis.")
-            )
+            "\n".join((*explanation, "  That firewall does not apply on the Pis. A list of sources takes its place."))
         )
         home = str(inventory.subnet) if inventory.subnet and inventory.subnet.version == 4 else ""
         answer = _ask_for_senders(machine.address, name_ports(guarded), home) if asks else []
         senders |= dict.fromkeys(guarded, answer)
         if answer == []:
             section = format_toml_key((KEY, machine.address, "ports"))
-            show_message(f"  No device can therefore use {name_ports(guarded)} there until you list sources in [{section}].")
+            show_message(f"  No device can therefore use {name_ports(guarded)} until you list sources in [{section}].")
     return write_ports(proposal.text, machine.address, senders)
 
 
@@ -65,7 +63,9 @@ def _ask_for_senders(address: str, ports: str, home: str) -> list[str] | None:
     default = "home" if home else "nobody"
     options = ", ".join(f"{name} ({home})" if name == "home" else name for name in answers)
     while True:
-        answer = ask_at_terminal(f"Who may use {ports} at {address}? {options} [{default}]: ", secret=False).lower()
+        answer = ask_at_terminal(
+            f"Who may use {ports}, at {address} and at the new address? {options} [{default}]: ", secret=False
+        ).lower()
         if (answer or default) in answers:
             return answers[answer or default]
         show_message(f"type one of {', '.join(answers)}. You can list individual sources in the inventory afterwards")
