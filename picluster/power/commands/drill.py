@@ -21,8 +21,8 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, nullcontext, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -34,6 +34,7 @@ from picluster.core.console.options import Completion, DryRunOption, YesOption, 
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
+from picluster.core.system.network.own_addresses import list_own_interfaces
 from picluster.core.system.termination import interrupt_on_termination
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.system.address_probe import PORT, RequestProber, TcpProber
@@ -61,7 +62,10 @@ from picluster.power.drill.service_start import ANSWER_S, ServiceStartTimes, fet
 from picluster.power.drill.service_text import WIDTH, ServiceResult
 from picluster.provision.commands.console import LogWatcher, QuietWatcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
+from picluster.provision.nodes.calls import send_quietly
+from picluster.services.firewall.requests import AdmitGuest
 from picluster.sites import relay
+from picluster.sites.guarded_ports import is_restricted
 from picluster.sites.settings import HTTP_PORTS, Site, Sites
 
 CONNECTION_INTERVAL_NS = 10_000_000
@@ -258,7 +262,26 @@ class DrillRun:
             show_message("nothing was done")
             return 0
         self._session.ask_for_password([plan.holder])
-        return self._measure_and_report(plan)
+        with self._pass_restriction(floating):
+            return self._measure_and_report(plan)
+
+    @contextmanager
+    def _pass_restriction(self, floating: FloatingAddress) -> Iterator[None]:
+        """Have the nodes admit this computer to the service's port meanwhile, if that is not open to everyone."""
+        service = self._service
+        inventory = self._session.inventory
+        if service is None or is_behind_proxy(service) or not is_restricted(inventory, service, find_client_port(service)):
+            yield
+            return
+        nodes = inventory.candidates(service)
+        own = (address for interface in list_own_interfaces((), ()) for address in interface.addresses)
+        addresses = tuple(one for one in own if one.version == floating.address.version and not one.is_link_local)
+        self._session.ask_for_password(nodes)
+        send_quietly(self._session.pool, nodes, AdmitGuest(addresses), ANSWER_S)
+        try:
+            yield
+        finally:
+            send_quietly(self._session.pool, nodes, AdmitGuest(()), ANSWER_S)
 
     def _confirm_by_node_name(self, plan: DrillPlan) -> bool:
         """Ask the user to type the name of the node that will be cut, and return whether they did."""
