@@ -22,6 +22,7 @@ from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.site_paths import EXACT
 from picluster.services.links.calls import list_links
 from picluster.services.name_service.name_records import is_pihole
+from picluster.services.old_addresses.limits import list_limited_ports
 
 SCHEMES = {"http": 80, "https": 443}
 DNS_PORT = 53
@@ -39,6 +40,7 @@ class VisitedSite(Site, Protocol):
     path: str
     listen: int | None
     is_guarded: bool
+    closes_port: bool
 
 
 @frozen_dataclass
@@ -242,16 +244,30 @@ class Move:
                         docker_port.number if docker_port.number in on_pis else on_pis[0],
                     )
                 )
-        for inside, docker_number, pi_number in numbers:
+        restricted = self._find_restricted_ports(moving_part.service)
+        for inside, docker_number, pi_number in (one for one in numbers if (one[2], "tcp") not in restricted):
             endpoints = self._order_old_and_new(
                 Endpoint(moving_part.machine.address, docker_number), Endpoint(str(floating.address), pi_number)
             )
             yield Entrance(part.app, f"port {inside} of {part}", *endpoints, "" if inside in NON_HTTP_PORTS else "http")
-        if (DNS_PORT, "udp") in listening and (moving_part.container.host_network or _publishes_dns(moving_part)):
+        is_dns_open = (DNS_PORT, "udp") in listening and (DNS_PORT, "udp") not in restricted
+        if is_dns_open and (moving_part.container.host_network or _publishes_dns(moving_part)):
             endpoints = self._order_old_and_new(
                 Endpoint(moving_part.machine.address, DNS_PORT), Endpoint(str(floating.address), DNS_PORT)
             )
             yield Entrance(part.app, f"port {DNS_PORT}/udp of {part}", *endpoints, is_dns=True)
+
+    def _find_restricted_ports(self, service: Service) -> set[tuple[int, str]]:
+        """Return the ports that may refuse this computer on the Pis, for an access rule or a list of sources."""
+        sites = next((setting.sites for setting in self.inventory.settings if isinstance(setting, Sites)), ())
+        guards = (site for site in cast("Sequence[VisitedSite]", sites) if site.closes_port)
+        guarded = {site.port for site in guards if site.service == service.name}
+        insides = {port.inside for port in service.ports if port.number in guarded}
+        guarded |= {port.number for port in service.ports if port.inside in insides}
+        limited = (passed for passed, limit in list_limited_ports(self.inventory) if limit.service.name == service.name)
+        return {(number, "tcp") for number in guarded} | {
+            (number, one.protocol) for one in limited for number in one.numbers
+        }
 
     def _list_route_entrances(self) -> Iterator[Entrance]:
         """Yield the entrances to compare for each route of Docker's proxy that is also an open site on the Pis.
