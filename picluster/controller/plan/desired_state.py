@@ -20,6 +20,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from picluster.agent.install import agent
+from picluster.agent.install.closings import record_closings
+from picluster.controller.plan.closings import list_closings
 from picluster.controller.plan.packet_rules import derive_packet_rules
 from picluster.core.model.inventory import Inventory, Node
 from picluster.features import load_feature_parts
@@ -74,6 +76,7 @@ def list_desired_resources(
         *system_settings.resources(context),
         *network_settings.resources(context),
         *firewall.list_activation(),
+        record_closings(context, "ports", list_closings(inventory, node)),
         *agent.resources(context),
         *old_addresses.list_own_address_resources(context),
         *taken_ports.keep_proxy_stopped(context, desired_services.list_service_handlers(context)),
