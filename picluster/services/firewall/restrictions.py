@@ -25,6 +25,7 @@ from picluster.services.firewall.address_owners import (
 )
 from picluster.services.firewall.rule_file import ADDRESS, ALWAYS, GROUP, Table, format_set, list_refusal_rules
 from picluster.services.links.peers import find_network_owner
+from picluster.services.old_addresses.packet_rules import PRIVATE_NETWORKS
 
 RESTRICTED = Table("inet picluster_restricted")
 HOOKS = {
@@ -126,8 +127,10 @@ def _is_called_by_ipv6(inventory: Inventory, service: Service) -> bool:
 def _list_senders(inventory: Inventory, restriction: Restriction, vpn: Tunnel | None) -> Iterator[str]:
     """Yield the expressions for those who may use the ports besides the nodes."""
     if restriction.apps is None:
+        yield from ('iifname "podman*"', 'iifname "docker0"')
         # The name of an owner's bridge may begin like Docker's.
-        yield from ('iifname "podman*"', 'iifname "docker0"', 'iifname "br-*" ip saddr 172.16.0.0/12')
+        not_home = f" ip saddr != {inventory.subnet}" if isinstance(inventory.subnet, IPv4Network) else ""
+        yield f'iifname "br-*" ip saddr {format_set(PRIVATE_NETWORKS)}{not_home}'
     elif fixed := {get_fixed_address(find_network_owner(inventory, app)) for app in restriction.apps} - {""}:
         yield f'iifname "podman*" ip saddr {format_set(sorted(fixed))}'
     networks = [IPv4Network(network) for network in restriction.networks]
