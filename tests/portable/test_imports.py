@@ -23,8 +23,12 @@ PARTS = ("inventory", "install", "checks", "evidence")
 """The parts of features that the controller loads by name."""
 
 
-IMPORTABLE = ("picluster.provision.remote.marks",)
-"""Among the modules for nodes."""
+IMPORTABLE = (
+    "picluster.provision.remote.marks",
+    "picluster.provision.remote.edits",
+    "picluster.provision.remote.edits.caches",
+)
+"""Among the modules for nodes. What these import is checked too."""
 
 
 @cache
