@@ -26,7 +26,7 @@ from picluster.provision.nodes.requests import (
     UploadRequest,
 )
 from picluster.provision.nodes.shell import Answer, Shell
-from picluster.provision.remote.failure import STOP_HAS_ENDED
+from picluster.provision.remote.marks import STOP_HAS_ENDED
 from picluster.provision.steps import Blob
 
 Value = TypeVar("Value")

@@ -12,8 +12,6 @@ ADVICE_BY_ERRNO = {
     errno.EIO: "input/output error; the card may be failing (check dmesg)",
 }
 
-STOP_HAS_ENDED = "the app is no longer stopped for this command, since the Pis lost contact with it. Run the command again"
-
 
 class Failure(Exception):  # noqa: N818  a step fails: a result, not a bug
     """A step failed. It left the old state unchanged."""

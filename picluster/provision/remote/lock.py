@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.card.spare_file import lend_spare_space
-from picluster.provision.remote.failure import STOP_HAS_ENDED, Busy, Failure, build_write_failure
+from picluster.provision.remote.failure import Busy, Failure, build_write_failure
+from picluster.provision.remote.marks import STOP_HAS_ENDED
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 

@@ -7,7 +7,7 @@ from picluster.agent.system.stop_locks import StopLockFiles
 from picluster.core.model.services import ServiceOrder
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, StopOwner, name_work_lock
 from picluster.provision.nodes.calls import LockingShell
-from picluster.provision.remote.failure import STOP_HAS_ENDED
+from picluster.provision.remote.marks import STOP_HAS_ENDED
 from tests.controller.shells import ChildShell
 from tests.provision.remote.stage import Pretended
 
