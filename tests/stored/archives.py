@@ -6,7 +6,16 @@ from pathlib import Path
 from tests.support.releases import RELEASES
 
 FIXTURES = Path(__file__).with_name("fixtures")
-FIRST_RELEASES = {"digests": "0.9.0", "updates": "0.3.0"}
+FIRST_RELEASES = {
+    "digests": "0.9.0",
+    "updates": "0.3.0",
+    "volumes": "0.2.0",
+    "backups": "0.2.0",
+    "folders": "0.5.0",
+    "layers": "0.7.0",
+    "notes": "0.6.0",
+}
+TAR = ("tar", "--xz", "--sparse", "--numeric-owner", "--xattrs", "--xattrs-include=*")
 
 
 def list_releases(kind: str) -> list[str]:
@@ -17,5 +26,5 @@ def list_releases(kind: str) -> list[str]:
 def unpack(kind: str, release: str, place: Path, part: str = "") -> Path:
     """Return the folder with a new copy of what the release has written, or of one part of it."""
     member = Path(release, part)
-    subprocess.run(["tar", "-xpJf", FIXTURES / f"{kind}.tar.xz", "-C", place, member], check=True)
+    subprocess.run([*TAR, "-xpf", FIXTURES / f"{kind}.tar.xz", "-C", place, member], check=True)
     return place / member

@@ -5,18 +5,18 @@ on the path. What it leaves in its working directory goes into `fixtures/KIND.ta
 After a release, add it to `RELEASES` and run this. Never run it to make a failing test pass.
 """
 
-import lzma
 import os
 import subprocess
 import sys
-import tarfile
 import tempfile
 from pathlib import Path
 
-from tests.stored.archives import FIXTURES, list_releases
+from tests.stored.archives import FIRST_RELEASES, FIXTURES, TAR, list_releases
 from tests.support.releases import RELEASES, unpack_release
 
 WRITERS = Path(__file__).with_name("writers")
+APART = ("unshare", "--mount", "--uts", "sh", "-ec", 'hostname desk; mount -t tmpfs tmpfs /srv; exec "$@"', "-")
+"""A writer has mounts, a host name and a /srv of its own, so that it stores nothing of this machine."""
 
 
 def make_fixture(kind: str, scratch: Path) -> None:
@@ -26,16 +26,16 @@ def make_fixture(kind: str, scratch: Path) -> None:
             unpack_release(RELEASES[release], program, whole=True)
         (place := scratch / kind / release).mkdir(parents=True)
         environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(program), "HOME": str(scratch)}
-        subprocess.run([sys.executable, WRITERS / f"{kind}.py"], cwd=place, env=environment, check=True)
+        subprocess.run([*APART, sys.executable, WRITERS / f"{kind}.py"], cwd=place, env=environment, check=True)
     for file in (scratch / kind).rglob("*"):
         content = os.fsencode(file.readlink()) if file.is_symlink() else file.read_bytes() if file.is_file() else b""
         assert os.fsencode(scratch) not in content, f"{file} names a path of this machine"
-    with tarfile.open(FIXTURES / f"{kind}.tar.xz", "w:xz", preset=9 | lzma.PRESET_EXTREME) as archive:
-        for release in list_releases(kind):
-            archive.add(scratch / kind / release, release)
+    subprocess.run(
+        [*TAR, "--sort=name", "-cf", FIXTURES / f"{kind}.tar.xz", *list_releases(kind)], cwd=scratch / kind, check=True
+    )
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
-        for name in sys.argv[1:] or sorted(file.name.partition(".")[0] for file in FIXTURES.iterdir()):
+        for name in sys.argv[1:] or FIRST_RELEASES:
             make_fixture(name, Path(folder))
