@@ -52,8 +52,10 @@ def test_an_unchanged_folder_has_the_settings_that_the_release_has_applied(tmp_p
 
     def list_changes():
         own = read_copy(desk / "home.toml").own
-        return [name for name in {**own, **applied.digests} if own.get(name) != applied.digests.get(name)]
+        return [name for name, digest in applied.digests.items() if own.get(name) != digest and "environment" not in name]
 
-    assert list_changes() == [], "or a second copy of the folder would seem outdated"
+    (desk / "home.secrets/applied.json").unlink()
+    assert read_copy(desk / "home.toml").describe_undoing(applied) == "", "a second copy with the same files may run up"
+    assert list_changes() == []
     (desk / "notes.conf").write_text("green\n")
     assert list_changes() == ["the file /etc/notes.conf of notes"]

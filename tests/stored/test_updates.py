@@ -5,6 +5,7 @@
 
 import hashlib
 import json
+import re
 import shutil
 
 import pytest
@@ -71,7 +72,9 @@ class OldNode(Pretended):
             assert not digest or installed_version(service, self.at(STAMPS)).digest == digest
         if self.group == "notes":
             assert self.at("/var/lib/picluster/mounts/notes/etc/notes.conf").read_text() == f"{colour}\n"
-        assert f"COLOUR={colour}" in self.at(f"/etc/systemd/system/container-{GROUPS[self.group][-1]}.service").read_text()
+        main = GROUPS[self.group][-1]
+        files = (self.at(f"/etc/systemd/system/container-{main}.service"), *self.root.glob(f"var/**/mounts/{main}/.*"))
+        assert re.findall(r"COLOUR\W+(blue|green)", "".join(file.read_text() for file in files)) == [colour]
         assert UpdateFiles(self.node(), self.group).read_open_update() is None
 
 
