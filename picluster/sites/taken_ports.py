@@ -22,7 +22,8 @@ from picluster.provision.restarts import ENABLED_STATES, MISSING_UNIT, RUNNING
 from picluster.services.install.desired_services import PART
 from picluster.services.install.service_resources import LIST, EverywhereUnit, get_installed_entries, unit_entry
 from picluster.sites.haproxy import list_bound_addresses
-from picluster.sites.settings import ACCESS_RULES_CONFIRMED, DROP_IN, HTTP_PORTS, REVERSE_PROXY, UNIT, Sites
+from picluster.sites.missed_access_rules import AccessGuard, list_access_guards
+from picluster.sites.settings import HTTP_PORTS, REVERSE_PROXY, UNIT, Sites
 
 STAMP = ports_stamp_name(REVERSE_PROXY)
 ALL_ADDRESSES = ("0.0.0.0", "*", "[::]")  # noqa: S104  as ss writes them
@@ -72,10 +73,10 @@ def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:
 
 
 def list_resources(context: NodeContext) -> Iterator[Resource]:
-    """Yield the resources that record whether the reverse proxy may start, if this node may run the reverse proxy."""
+    """Yield the resources that record whether the reverse proxy and the VPN may start, if this node may run them."""
     if any(service.answers_at for service in list_planned_services(context.inventory, context.node)):
         yield TakenPorts(list_proxy_ports(context.inventory), describe_rivals(_find_node_rivals(context)))
-        yield ConfirmedGuards()
+    yield from map(ConfirmedGuards, list_access_guards(context.inventory, context.node))
 
 
 def runs_reverse_proxy(context: NodeContext) -> bool:
@@ -139,18 +140,20 @@ class TakenPorts:
 
 @frozen_dataclass
 class ConfirmedGuards:
-    """Lets a reverse proxy start that learns in this run to wait for current access rules. Later the companion decides
-    that."""
+    """Lets a service start that learns in this run to wait for current access rules. Later the companion decides that."""
+
+    guard: AccessGuard
 
     @property
     def question(self) -> FactsQuery:
-        return FactsQuery(files=(DROP_IN,))
+        return FactsQuery(files=(self.guard.drop_in,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        drop_in = facts.files.get(DROP_IN)
-        if ACCESS_RULES_CONFIRMED.encode() not in ((drop_in and drop_in.content) or b""):
-            step = steps.Run("install", "-D", "--mode=644", "/dev/null", ACCESS_RULES_CONFIRMED)
-            yield Change(PART, "reverse proxy", "may start with these access rules", (step,))
+        drop_in = facts.files.get(self.guard.drop_in)
+        if self.guard.confirmation.encode() not in ((drop_in and drop_in.content) or b""):
+            step = steps.Run("install", "-D", "--mode=644", "/dev/null", self.guard.confirmation)
+            what = "reverse proxy" if self.guard.service == REVERSE_PROXY else self.guard.service
+            yield Change(PART, what, "may start with these access rules", (step,))
 
 
 @frozen_dataclass

@@ -1,4 +1,4 @@
-"""The waits in the units of the reverse proxy and of its backends. Each returns an exit code."""
+"""The waits in the units of the reverse proxy, its backends and the VPN. Each returns an exit code."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ def drain(service: str, *ports: str, sleep: Sleep = time.sleep) -> int:
 
 
 def await_access_rules(service: str, confirmation: str, sleep: Sleep = time.sleep) -> int:
-    """Wait for the file which says that the proxy's access rules are current. After a failure, systemd tries again."""
+    """Wait for the file which says that the service's access rules are current. After a failure, systemd tries again."""
     turn = 0
     while not os.path.exists(confirmation):
         if (turn := turn + 1) > 70:
-            complain("it is not known whether the guards of the sites are current. See picluster status")
+            complain("it is not known whether its access rules are current. See picluster status")
             note_refusal(service, "guards-unconfirmed")
             return 1
         sleep(0.1 if turn <= 60 and not os.path.exists(note_path(f"{service}.start")) else 0.5)

@@ -68,8 +68,17 @@ TO_PROXY = """\
 """
 """HAProxy runs on this node too, and here it sees the device's own address. The packets are rewritten outside of connection
 tracking, since the gate drops translated connections to an address that another node holds (`failover.system.nat_rules`)."""
-LIMIT_TEXT = f"[Service]\nExecStartPre={format_step(UnitStep.PREPARE_FIREWALL)}\n"
-"""The tunnel does not open without the rules that limit what devices reach."""
+LIMIT_DROP_IN = f"/etc/systemd/system/{UNIT}.d/limit.conf"
+LIMIT_TEXT = f"""\
+[Service]
+ExecStartPre={format_step(UnitStep.PREPARE_FIREWALL)}
+ExecStartPre={{await_devices}}
+Restart=on-failure
+RestartSec=3
+"""
+"""The tunnel does not open without the rules that limit what devices reach, or with a list of devices that may be old."""
+DEVICES_CONFIRMED = "/run/picluster/vpn-devices-confirmed"
+"""The file without which the VPN does not start (`picluster.sites.missed_access_rules`)."""
 
 
 def find_vpn_service(inventory: Inventory) -> Service | None:
@@ -98,7 +107,8 @@ def add_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
         proxy_chains=_render_reverse_proxy_chains(inventory, floating),
     )
     generated_files = ((RULES, rules), (f"/etc/systemd/system/{UNIT}.d/rules.conf", UNIT_TEXT))
-    firewall_files = ((f"/etc/systemd/system/{UNIT}.d/limit.conf", LIMIT_TEXT),)
+    await_devices = format_step(UnitStep.AWAIT_ACCESS_RULES, service.name, DEVICES_CONFIRMED)
+    firewall_files = ((LIMIT_DROP_IN, LIMIT_TEXT.format(await_devices=await_devices)),)
     completed = replace(service, made_files=(*service.made_files, *generated_files), firewall_files=firewall_files)
     return replace(inventory, services=tuple(completed if other is service else other for other in inventory.services))
 

@@ -84,7 +84,8 @@ def test_devices_reach_the_home_and_what_the_template_adds(networks, tmp_path):
     def start(text, encoding="utf-8"):
         scripts.write_rules(inventory, "pi1", {"device.conf": SourceFile(text.encode(encoding), 0o644)})
         for command in re.findall("^ExecStartPre=(.*)", scripts.redirect(unit), re.MULTILINE):
-            run(networks.pi, "sh", "-c", command)
+            if "await-guards" not in command:  # no companion runs here
+                run(networks.pi, "sh", "-c", command)
 
     if shutil.which("iptables"):  # as Docker leaves it
         run(
