@@ -25,11 +25,11 @@ from picluster.services.old_addresses.section import get_old_addresses
 from picluster.services.worker import check_called_ports
 from picluster.sites.backends import agent_port, host_name, list_site_calls
 from picluster.sites.haproxy import NAMES_PORT
-from picluster.sites.missed_access_rules import AccessRuleWatch
+from picluster.sites.missed_access_rules import PROXY_GUARD, AccessGuard, AccessRuleWatch, list_access_guards
 from picluster.sites.node_dns import answer_dns_query
 from picluster.sites.outages import SiteOutages
 from picluster.sites.readiness import LEAVING, READY, choose_agent_check_reply
-from picluster.sites.settings import ACCESS_RULES_CONFIRMED, REVERSE_PROXY, Sites
+from picluster.sites.settings import Sites
 
 STEADY_S = 60.0
 BACKENDS_S = 5.0
@@ -49,8 +49,10 @@ def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionP
             yield CompanionPart("site ports", partial(check_called_ports, called_services, agent))
         reverse_proxies = (service for service in place.inventory.services if service.answers_at)
         if any(place.node in place.inventory.candidates(reverse_proxy) for reverse_proxy in reverse_proxies):
-            yield CompanionPart("guards", partial(confirm_access_rules, place.node.name, agent))
             yield CompanionPart("backends", partial(report_down_sites, place, sites, agent))
+    for guard in list_access_guards(place.inventory, place.node) if place.mode is not Mode.LOOPBACK else ():
+        name = "guards" if guard == PROXY_GUARD else "vpn guard"
+        yield CompanionPart(name, partial(confirm_access_rules, place.node.name, agent, guard))
 
 
 def _has_restricted_ports(inventory: Inventory) -> bool:
@@ -99,9 +101,10 @@ def report_down_sites(place: NodeSettings, sites: Sites, agent: AgentClient) -> 
         agent.wait(pause_s - CACHE_S)
 
 
-def confirm_access_rules(node: str, agent: AgentClient, file: Path = Path(ACCESS_RULES_CONFIRMED)) -> None:
-    """Let the reverse proxy start when its access rules are current, and stop it if the node returns with old ones."""
-    watch = AccessRuleWatch(node)
+def confirm_access_rules(node: str, agent: AgentClient, guard: AccessGuard = PROXY_GUARD) -> None:
+    """Let the service start when its access rules are current, and stop it if the node turns out to have old ones."""
+    file = Path(guard.confirmation)
+    watch = AccessRuleWatch(node, guard)
     has_to_stop = False
     while not agent.ended:
         was_confirmed = file.exists()
@@ -116,7 +119,7 @@ def confirm_access_rules(node: str, agent: AgentClient, file: Path = Path(ACCESS
                 file.unlink(missing_ok=True)
             has_to_stop = (has_to_stop or was_confirmed) and not is_confirmed
             if has_to_stop:  # the agent refuses that in maintenance
-                agent.ask(RestartService(REVERSE_PROXY, "it has missed an update of the sites"))
+                agent.ask(RestartService(guard.service, "it has missed an update of its access rules"))
                 has_to_stop = False
         agent.wait(STEADY_S if is_steady else CACHE_S)  # the loss of the majority is an event
 

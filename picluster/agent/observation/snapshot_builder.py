@@ -485,10 +485,11 @@ class _SnapshotBuilder:
     def _could_run(self, node: str, service: Service) -> bool:
         """Return whether the node could run the service and all that move with it: it reports none of them as missing.
 
-        Any other node takes no part in their trials, so its version says nothing. A reverse proxy may be missing only
+        Any other node takes no part in their trials, so its version says nothing. A reverse proxy or VPN may be missing only
         because it waits for this comparison.
         """
-        if service.answers_at:
+        own = self._reports_by_service[service.name].get(node)
+        if service.answers_at or (own and any(reason.code is Code.ACCESS_RULES_UNCONFIRMED for reason in own.reasons)):
             return True
         others = self._run_once_services[service.address] if service.address and service.run is RunMode.ONCE else [service]
         reports = (self._reports_by_service[other.name].get(node) for other in others)

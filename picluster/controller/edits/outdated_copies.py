@@ -55,6 +55,8 @@ class AppliedSettings:
     """The digests that each setting has had before."""
     copies: Mapping[str, int] = field(default_factory=dict)
     """The last serial number at which a copy had missed nothing, by `LocalCopy.name` and `LocalCopy.secrets_name`."""
+    revoked: tuple[str, ...] = ()
+    """The digests of the VPN devices and site users that were removed (`picluster.sites.access_lists`)."""
 
     def describe_origin(self) -> str:
         return f"{self.who} changed the Pis from another copy of this folder, last on {self.when}"
@@ -72,6 +74,7 @@ def read_applied_settings(text: str) -> AppliedSettings:
             {name: int(serial) for name, serial in dict(fields.get("changed", {})).items()},
             {name: list(digests) for name, digests in dict(fields.get("earlier", {})).items()},
             {name: int(serial) for name, serial in dict(fields.get("copies", {})).items()},
+            tuple(map(str, fields.get("revoked", ()))),
         )
     return AppliedSettings()
 
@@ -94,13 +97,18 @@ class LocalCopy:
     """Whether `last` is missing, or was written by another copy or another CI job."""
     waiting: frozenset[str] = frozenset()
     """The files and images that the run leaves as the nodes have them, as those of other apps in `up NAME`."""
+    admitted: Mapping[str, str] = field(default_factory=dict)
+    """The command that removes each device and user that the run would let in, by the digest of its credential."""
 
     def choose_newest(self, on_nodes: Iterable[AppliedSettings]) -> AppliedSettings:
         """Return the newest record. Two copies may have used one number, each while other nodes were off.
 
         A record without a number is of no run: it is missing, or says what a folder from a backup has.
         """
-        records = [record for record in (*on_nodes, self.last) if record.serial] or [AppliedSettings()]
+        known = (*on_nodes, self.last)
+        revoked = tuple(sorted({digest for record in known for digest in record.revoked}))
+        records = [replace(record, revoked=revoked) for record in known if record.serial]
+        records = records or [AppliedSettings(revoked=revoked)]
         newest = max(records, key=lambda record: (record.serial, record.digests != self.last.digests, len(record.changed)))
         alike = (record for record in records if (record.serial, record.digests) == (newest.serial, newest.digests))
         return replace(newest, copies=dict(sorted(pair for record in alike for pair in record.copies.items())))
@@ -159,6 +167,11 @@ class LocalCopy:
         """Return what the nodes would have after this run."""
         return _take_over(self.asked.digests, newest.digests, self.waiting)
 
+    def list_missed_removals(self, newest: AppliedSettings) -> list[str]:
+        """Return the commands that this copy has to repeat before it may install its lists. A recovery is not held up."""
+        commands = (self.admitted[digest] for digest in newest.revoked if digest in self.admitted)
+        return [] if self.if_outdated is IfOutdated.CONTINUE else sorted(commands)
+
     def describe_undoing(self, newest: AppliedSettings) -> str:
         """Return what stops this run, or "" if it may continue."""
         undone = self.list_undone_subjects(newest)
@@ -187,6 +200,22 @@ class LocalCopy:
         return for_nodes, replace(for_nodes, digests=_take_over(digests, before, unseen))
 
 
+def build_removal_records(
+    copy: LocalCopy, newest: AppliedSettings, revoked: Iterable[str]
+) -> tuple[AppliedSettings, AppliedSettings]:
+    """Return what the nodes and the copy store after a removal has changed only the files in `copy.asked`, on the nodes.
+
+    A file that the copy had not seen before stays unseen.
+    """
+    changed = {name: digest for name, digest in copy.asked.digests.items() if newest.digests.get(name, digest) != digest}
+    for_nodes = _record_change(newest, copy.asked, {**newest.digests, **changed}) if changed else newest
+    for_nodes = replace(for_nodes, revoked=tuple(sorted({*newest.revoked, *revoked})))
+    if copy.last.digests == newest.digests:
+        return for_nodes, for_nodes
+    seen = {name: digest for name, digest in changed.items() if copy.last.digests.get(name) == newest.digests[name]}
+    return for_nodes, replace(copy.last, digests={**copy.last.digests, **seen}, revoked=for_nodes.revoked)
+
+
 def _record_change(newest: AppliedSettings, author: AppliedSettings, digests: Digests) -> AppliedSettings:
     serial = newest.serial + 1
     names = [name for name in {**newest.digests, **digests} if digests.get(name) != newest.digests.get(name)]
@@ -194,7 +223,8 @@ def _record_change(newest: AppliedSettings, author: AppliedSettings, digests: Di
         name: sorted({*newest.earlier.get(name, ()), newest.digests[name]}) for name in names if name in newest.digests
     }
     changed = {**newest.changed, **dict.fromkeys(names, serial)}
-    return AppliedSettings(serial, author.who, author.when, digests, changed, {**newest.earlier, **replaced}, newest.copies)
+    earlier = {**newest.earlier, **replaced}
+    return AppliedSettings(serial, author.who, author.when, digests, changed, earlier, newest.copies, newest.revoked)
 
 
 def digest_inventory(text: str) -> Digests:

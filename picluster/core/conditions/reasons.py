@@ -115,7 +115,7 @@ SENTENCES = {
     Code.CARD_FULL: "its card is full",
     Code.CARD_DAMAGED: "{} is damaged on its card, and picluster up can repair it",
     Code.UNREACHABLE: "a firewall blocks access to {}",
-    Code.ACCESS_RULES_UNCONFIRMED: "it may have missed new access rules, so it serves no sites",
+    Code.ACCESS_RULES_UNCONFIRMED: "it may have missed new access rules, so it admits nobody",
     Code.NO_EXECUTOR: "no executor answers on this node",
     Code.OUTDATED: "has missed an update",
     Code.UNTRIED: "its version there has not been tested with its data",

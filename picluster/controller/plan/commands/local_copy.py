@@ -26,6 +26,7 @@ from picluster.controller.edits.outdated_copies import (
     Digests,
     IfOutdated,
     LocalCopy,
+    build_removal_records,
     digest_inventory,
     is_file,
     read_applied_settings,
@@ -44,6 +45,7 @@ from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import PRIVATE, Secrets
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.install.service_files import seed_name
+from picluster.sites.access_lists import list_removal_commands
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS
 from picluster.sites.certificates.page import SERVED, name_root_file
 
@@ -83,6 +85,9 @@ class LocalFolder:
             asked=_describe_run({**_digest_text(self.material.inventory_text), **run_files}),
             waiting=frozenset(own_files.keys() - run_files.keys()),
             if_outdated=self.if_outdated,
+            admitted=dict(
+                list_removal_commands(self.inventory, self.installed_files.merge_into(self.material).service_secrets)
+            ),
         )
 
     def store(self, applied: AppliedSettings) -> None:
@@ -148,6 +153,18 @@ def guard_push(session: Session, text: bytes, nodes: Sequence[Node]) -> None:
     if reason := copy.describe_undoing(copy.choose_newest(on_nodes.values())):
         raise ProvisionError(f"{reason}. {UPDATE_ADVICE}")
     record_settings(folder, on_nodes, [node for node in nodes if node.name in on_nodes], session.pool, identify_controller())
+
+
+def record_removal(
+    secrets: Secrets, on_nodes: Collection[AppliedSettings], contents: Mapping[str, bytes], revoked: Collection[str]
+) -> AppliedSettings:
+    """Note that the nodes get these secrets, by name, without the `revoked` credentials. Return the record for the nodes."""
+    digests = _digest_files(secrets, ((f"the secret {name}", content) for name, content in contents.items()))
+    copy = replace(_read_copy(secrets), asked=_describe_run(digests))
+    for_nodes, for_copy = build_removal_records(copy, copy.choose_newest(on_nodes), revoked)
+    if not copy.is_last_foreign:  # storing it would make it this copy's own
+        _store_last(secrets, for_copy)
+    return for_nodes
 
 
 def compare_before_recovery(
