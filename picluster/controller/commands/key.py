@@ -15,15 +15,15 @@ reload` there.
 
 from __future__ import annotations
 
-from functools import partial
 from pathlib import Path
 
 from picluster.agent.configuration import read_keyring
-from picluster.controller.cluster.key_file import STEPS, apply_rotation_step
+from picluster.controller.cluster.commands.key_step import rotate_key_file
+from picluster.controller.cluster.key_file import STEPS
 from picluster.controller.commands.set_up_options import WheelsOption
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.options import Options, YesOption, option, word
-from picluster.core.system.files import create_file, replace_file_without_backup
+from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
@@ -68,57 +68,21 @@ def create_key_file(path: Path) -> None:
         raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
 
 
-def rotate_key_file(path: Path, step: str) -> None:
-    """Apply one step of a rotation to the key file, which is replaced atomically. Raises PiclusterError if another step is
-    next."""
-    text = apply_rotation_step(step, read_keyring(path), str(path))
-    try:
-        replace_file_without_backup(path, text.encode())
-    except OSError as error:
-        raise PiclusterError(f"{path} cannot be written and is unchanged: {error.strerror}") from error
-
-
 def run_rotate(options: RotateOptions) -> int:
-    """Ask for confirmation, replace the cluster key on all nodes in three steps, and return the exit code.
-
-    The key file in the secrets is rewritten, and the final plan gives backups the new one. An interrupted rotation is
-    continued. The code is 0 even if the user declines; a node that misses a step raises ProvisionError.
-    """
+    """Ask for confirmation, replace the cluster key on all nodes, and return the exit code, which is 0 if the user
+    declines."""
     # SSH is loaded only here: making a key does not need it.
-    from picluster.controller.cluster.commands import final_plan  # noqa: PLC0415
-    from picluster.controller.cluster.config_push import ConfigPusher  # noqa: PLC0415
-    from picluster.controller.cluster.key_rotation import KeyFile, KeyRotation  # noqa: PLC0415
-    from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415
-    from picluster.controller.plan.commands.local_copy import guard_push  # noqa: PLC0415
+    from picluster.controller.cluster.commands.cluster_key import rotate_cluster_key  # noqa: PLC0415
     from picluster.core.console.dialogue import confirm, show_message  # noqa: PLC0415
-    from picluster.provision.commands.console import choose_watcher  # noqa: PLC0415
-    from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session  # noqa: PLC0415
-    from picluster.provision.secrets import open_secrets  # noqa: PLC0415
+    from picluster.provision.commands.ssh_session import lock_cluster  # noqa: PLC0415
 
     path = find_inventory(options.inventory)
     inventory = read_for_nodes(path)[0]
-    secrets = open_secrets(path)
-    file = secrets.cluster_key_path
-    with lock_cluster(path, "key rotate"), open_session(path, inventory, choose_watcher(inventory.nodes)) as session:
+    with lock_cluster(path, "key rotate"):
         if not confirm(f"Change the key of {inventory.cluster} on {len(inventory.nodes)} nodes?", yes=options.yes):
             show_message("nothing was done")
             return 0
-
-        def show_below_progress(sentence: str) -> None:
-            session.watcher.clear_display()
-            show_message(sentence)
-
-        take_step = partial(rotate_key_file, file)
-        pusher = ConfigPusher(session.pool, identify_controller(), guard=partial(guard_push, session))
-        installed = final_plan.find_applied_settings(session, final_plan.fetch_set_up_nodes(session))
-        KeyRotation(*installed.merge_into(*read_for_nodes(path)), KeyFile(secrets.read_cluster_key, take_step), pusher).run(
-            show_below_progress
-        )
-        settings = UpSettings(yes=options.yes, wheels=options.wheels, installed=installed)
-        report = final_plan.apply_final_plan(session, settings, is_quiet=True)
-    [key_id] = read_keyring(file).ids
-    print(f"{file}: key {key_id.hex()} is in use, and no other is accepted")
-    return 0 if final_plan.is_complete(report) else 1
+        return 0 if rotate_cluster_key(path, yes=options.yes, wheels=options.wheels) else 1
 
 
 COMMAND = CommandGroup(
