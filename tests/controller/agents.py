@@ -120,7 +120,9 @@ class Machine:
             self.files[str(step["path"])] = base64.b64decode(str(step["content"]))
         elif do == "stamp":
             self.stamps[str(step["name"])] = str(step["value"])
-        else:
+        elif do == "restore":
+            self.files.pop(str(step["path"]), None)
+        elif do != "run":
             self._control(step)
 
     def _control(self, step: Mapping[str, object]) -> None:

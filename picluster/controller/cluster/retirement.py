@@ -1,13 +1,21 @@
-"""Stops all that a node runs for the cluster, now and after each boot, and has Slurm forget it. Files and data stay."""
+"""Stops all that a node runs for the cluster, now and after each boot, deletes its secrets, and has Slurm forget it.
+
+Data and backups stay.
+"""
 
 from __future__ import annotations
 
+import hashlib
 import shlex
 from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
-from picluster.agent.install.agent import PART, UNIT
+from picluster.agent.install.agent import CONFIGURATION, PART, UNIT
+from picluster.agent.install.companion import PLUGS
+from picluster.backup import places
 from picluster.backup.places import TIMER
+from picluster.core.model.containers import MOUNTS, is_within
+from picluster.notifications.paths import SETTINGS
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool
@@ -16,10 +24,22 @@ from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, Restore, Run
+from picluster.provision.versions import STAMPS
 from picluster.services.firewall.install import REMOVE_RULES
 from picluster.services.firewall.rule_file import RULES
 from picluster.services.install.service_resources import LIST, boot_drop_in_path, get_installed_entries
+from picluster.services.updates.node_paths import RECORDS
+from picluster.services.updates.record import offer_stamp_name
+from picluster.volumes.install import replicator
 
+OWN_SECRETS = (
+    *(f"{CONFIGURATION}/cluster.key", replicator.KEY, PLUGS, SETTINGS, places.KEY, places.ENVIRONMENT),
+    *(f"{places.CLUSTER_FILES}.{number}" if number else places.CLUSTER_FILES for number in range(places.MOST_PARTS)),
+)
+"""The encrypted archive beside a repository is not among them: with the recovery sheet, it opens those backups."""
+DELETE_COPIES = f"rm -rf {RECORDS}/*/*.json {STAMPS}/{offer_stamp_name('*')} /var/lib/picluster-certificates/*; sync"
+"""Updates have copies of the services' files. The keys of public certificates are made on the nodes."""
+READABLE_BY_ALL = 0o004
 SLURM_CONTROLLER = "slurmctld.service"
 FORGET_IN_SLURM = (
     "nodes=$(sinfo --noheader --Node --format=%N) || exit; "
@@ -68,3 +88,37 @@ def plan_retirement(ask: Callable[[FactsQuery], Facts], unit_files: Collection[s
     if RULES in facts.files:
         changes.append(Change(PART, "packet rules", "are no longer needed", (Run("sh", "-c", REMOVE_RULES),)))
     return changes
+
+
+def delete_secrets(shell: Shell, node: str, backup_password: str, who: str, pool: NodePool) -> bool:
+    """Delete the keys and secrets of a stopped node, and return False if its backup password had to stay.
+
+    `backup_password` is the text of the owner's file, or empty.
+    """
+    changes, has_own_password = plan_secret_deletion(partial(ask_facts, shell), backup_password)
+    if changes:
+        apply_steps(shell, node, label_steps(changes), (), who, pool.prompts.emit)
+    return not has_own_password
+
+
+def plan_secret_deletion(ask: Callable[[FactsQuery], Facts], backup_password: str) -> tuple[list[Change], bool]:
+    """Also tells whether the node has another backup password than the owner. That stays, since it may be the last copy.
+
+    The inventory may have lost a service, so a service's secrets are told by their permissions on the node. Those of
+    containers are protected by their folder.
+    """
+    entries = get_installed_entries(ask(FactsQuery(stamps=(LIST,))))
+    listed = sorted(entry.removeprefix("file ") for entry in entries if entry.startswith("file "))
+    files = ask(FactsQuery(secrets=(*OWN_SECRETS, places.PASSWORD, *listed))).files
+    own = [path for path in OWN_SECRETS if path in files]
+    of_services = [
+        path for path in listed if path in files and (is_within(path, MOUNTS) or not files[path].mode & READABLE_BY_ALL)
+    ]
+    known_digests = [hashlib.sha256(f"{word}\n".encode()).hexdigest() for word in backup_password.split()[:1]]
+    has_own_password = places.PASSWORD in files and files[places.PASSWORD].digest not in known_digests
+    own += [places.PASSWORD] if places.PASSWORD in files and not has_own_password else []
+    # Restoring keeps no copy, unlike removing. A key that was on the card before the first `up` would come back, though.
+    changes = [Change(PART, path, "is a secret", (Restore(path),)) for path in of_services]
+    changes += [Change(PART, path, "is a secret", (Restore(path), Run("rm", "-f", path))) for path in own]
+    copies = [Change(PART, "copies of secrets", "are no longer needed", (Run("sh", "-c", DELETE_COPIES),))] if listed else []
+    return [*copies, *changes], has_own_password

@@ -11,10 +11,11 @@ from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.backup.commands.over_ssh import relist_backups
+from picluster.backup.places import PASSWORD
 from picluster.controller.cluster.commands.final_plan import apply_final_plan, fetch_set_up_nodes, find_applied_settings
 from picluster.controller.cluster.config_push import ConfigPusher
 from picluster.controller.cluster.membership import Membership
-from picluster.controller.cluster.retirement import SLURM_CONTROLLER, ForgetInSlurm, stop_everything
+from picluster.controller.cluster.retirement import SLURM_CONTROLLER, ForgetInSlurm, delete_secrets, stop_everything
 from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.plan.commands.local_copy import guard_push
 from picluster.controller.plan.report import Report
@@ -103,18 +104,25 @@ class MembershipEditor:
         return True
 
     def stop_or_uninstall(self, node: Node, *, clean: bool) -> None:
-        """Stop all that the node runs for the cluster, so that it neither votes nor serves. With `clean`, uninstall
-        picluster there. Raises ProvisionError."""
+        """Stop all that the node runs for the cluster, so that it neither votes nor serves, and delete its secrets. With
+        `clean`, uninstall picluster there. Raises ProvisionError."""
         pool = self.session.pool
+        password_file = self.session.secrets.directory / "backup" / "password"
+        password = read_document(password_file).text if password_file.exists() else ""
 
-        def retire(target: Node, shell: Shell) -> None:
+        def retire(target: Node, shell: Shell) -> bool:
             stop_everything(shell, target.name, tuple(read_unit_files()), identify_controller(), pool)
+            has_lost_all = delete_secrets(shell, target.name, password, identify_controller(), pool)
             if clean:
                 undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
+            return has_lost_all or clean
 
-        failure = pool.run_on_each([node], retire, STEPS_S, "uninstalling" if clean else "stopping")[node.name].failure
-        if failure is not None:
-            raise ProvisionError(f"{node.name}: {failure}\nIt is still in the inventory; run this again")
+        outcome = pool.run_on_each([node], retire, STEPS_S, "uninstalling" if clean else "stopping")[node.name]
+        if outcome.failure is not None:
+            raise ProvisionError(f"{node.name}: {outcome.failure}\nIt is still in the inventory; run this again")
+        if not outcome.value:
+            self.session.watcher.clear_display()
+            show_message(f"! {node.name} keeps {PASSWORD}, because {password_file} does not have that backup password")
         self.members.count_as_silent(node.name)
 
     def forget_in_slurm(self, name: str) -> bool:

@@ -22,6 +22,7 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import explain_majority_loss
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
 from picluster.cards.commands.replacement_card import write_replacement_card
+from picluster.controller.cluster.commands.cluster_key import rotate_cluster_key
 from picluster.controller.cluster.commands.final_plan import is_complete
 from picluster.controller.commands.cluster_setup import open_probing_pool
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
@@ -208,8 +209,8 @@ def conclude_set_up(editor: MembershipEditor, report: Report | None) -> int:
 
 
 def remove_node(path: Path, options: RemoveOptions) -> int:
-    """Ask for confirmation, move the node's addresses away, revoke its vote, stop all that it runs, delete it from the
-    inventory, and update the other nodes. Returns the exit code."""
+    """Ask for confirmation, move the node's addresses away, revoke its vote, stop all that it runs, delete its
+    secrets, take it out of the inventory, and update the other nodes. Returns the exit code."""
     name = options.node
     reset = options.reset
     if read_for_nodes(path)[0].node(name) is None:
@@ -242,13 +243,31 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
         forget_host_key(path, name)
         report = editor.apply_plan(UpSettings(yes=options.yes, wheels=options.wheels))
     if is_reached:
-        show_message(f"✓ {name} was removed, and runs nothing of the cluster any more. Its data is still on it")
+        show_message(f"✓ {name} was removed, and the cluster's keys were deleted from it. Its data is still on it")
     else:
         show_message(
             f"{name} was unreachable, so nothing on it was changed; keep it turned off, or its services will run again"
         )
+    is_key_settled = is_reached or offer_key_rotation(path, options, may_ask=is_complete(report))
     warn_of_even_voters(path)
-    return 0 if is_complete(report) and is_forgotten and (is_reached or not reset) else 1
+    return 0 if is_complete(report) and is_forgotten and is_key_settled and (is_reached or not reset) else 1
+
+
+def offer_key_rotation(path: Path, options: RemoveOptions, *, may_ask: bool) -> bool:
+    """Say which keys the removed node has kept, and offer a new cluster key. Returns False if that is left unfinished.
+
+    `--yes` does not agree to it, since other copies of the secrets would stop working.
+    """
+    show_message(
+        f"! The card of {options.node} still has the cluster key, and any keys for volumes, backups, sites and the VPN, and "
+        "the apps' passwords. If someone else may get the card, replace them all: "
+        "docs/concepts/security.md#if-secrets-are-stolen"
+    )
+    question = "Replace the cluster key now? The other keys and passwords stay valid."
+    if may_ask and not options.yes and ask_yes_or_no(question):
+        return rotate_cluster_key(path, yes=True, wheels=options.wheels)
+    show_message("  To replace only the cluster key, run: picluster key rotate")
+    return True
 
 
 # ── replace ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
