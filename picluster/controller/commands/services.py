@@ -87,8 +87,9 @@ COMMAND = CommandGroup(
         "password",
         "change the password of a recipe-based service or a site user (USER@SITE)",
         "picluster.controller.commands.service_password",
-        "    picluster services password pihole               change the password of a service\n"
-        "    picluster services password anna@printer.home    change a site user's password\n\n"
+        "    picluster services password pihole                        change the password of a service\n"
+        "    picluster services password anna@printer.home             change a site user's password\n"
+        "    picluster services password anna@printer.home --remove    remove that user\n\n"
         "The command asks for the new password; with --yes it generates one. See docs/guides/recipes.md and\n"
         "docs/guides/sites.md.",
     ),

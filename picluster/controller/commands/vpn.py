@@ -3,8 +3,8 @@
     picluster vpn              list the devices
     picluster vpn add phone    let a new device connect
 
-First run `picluster services add wireguard`. Both `add` and `remove` run `picluster up`. A device's key is
-shown once, and is not stored. See docs/guides/vpn.md.
+First run `picluster services add wireguard`. `add` runs `picluster up`, and `remove` changes nothing but the
+device. A device's key is shown once, and is not stored. See docs/guides/vpn.md.
 
 Exit code 0: done; 1: some nodes did not get the change, so run `picluster up` again; 2: no node got it.
 """
@@ -15,20 +15,23 @@ import json
 import sys
 from contextlib import nullcontext, redirect_stdout
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from picluster.core.console.command import Command, CommandGroup, Subcommand
-from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import JsonOption, flag, option, word
 from picluster.core.console.qr_code import show_qr_code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import to_plain
 from picluster.core.system.files import create_file, replace_file_without_backup
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document, read_inventory
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.secrets import locate_secrets
+from picluster.sites.access_lists import list_device_credentials
 from picluster.sites.vpn.devices import (
     Device,
     add_device_section,
@@ -40,11 +43,10 @@ from picluster.sites.vpn.devices import (
 )
 from picluster.sites.vpn.service import CONFIGURATION, TEMPLATE, find_vpn_service
 
+if TYPE_CHECKING:
+    from picluster.controller.cluster.revocation import AccessList
+
 PRIVATE_MODE = 0o600
-
-
-class RefusedPlanError(PiclusterError):
-    """`up` has refused an edit of the inventory, so no node got the change of devices."""
 
 
 class ListOptions(InventoryOption, JsonOption):
@@ -53,7 +55,7 @@ class ListOptions(InventoryOption, JsonOption):
 
 class DeviceOptions(InventoryOption, JsonOption):
     device: str = word("DEVICE", if_missing="which device?", help="the name of the device, such as phone")
-    yes: bool = flag("-y", "--yes", help="apply the plan without asking")
+    yes: bool = flag("-y", "--yes", help="do not ask for confirmation")
 
 
 class AddOptions(DeviceOptions):
@@ -145,30 +147,41 @@ def run_add(options: AddOptions) -> int:
 
 
 def run_remove(options: DeviceOptions) -> int:
-    """Remove a device from the VPN's configuration, install that on the nodes, and return the exit code."""
+    """Remove a device from the VPN's configuration, here and on the nodes, and return the exit code."""
+    from picluster.controller.cluster.commands.access_removal import open_access_removal  # noqa: PLC0415  it loads SSH
+
     path = find_inventory(options.inventory)
-    inventory = read_inventory(path)
-    file = find_server_configuration(path, inventory)
-    server = read_document(file).text
     name = options.device
-    names = [device.name for device in list_vpn_devices(server)]
-    if name not in names:
-        raise PiclusterError(f"there is no device {name!r}. {suggest_option(name, names) if names else 'There are none'}")
-    new_server = remove_device_section(server, name)
-    try:
-        code = apply_server_configuration(path, file, server, new_server, yes=options.yes, as_json=options.json)
-    except RefusedPlanError as error:
-        show_message(f"{name} can still connect: {error}")
-        if options.json:
-            print(json.dumps({"name": name, "removed": False}, indent=2))
-        return 2
+    with open_access_removal(path, "vpn remove") as removal:
+        access = removal.find_list(_find_device_list, f"{path} has no VPN")
+        file = locate_secrets(path) / access.secret
+        own = list_device_credentials(read_document(file).text) if file.exists() else {}
+        names = sorted({*own, *removal.fetch_names(access)})
+        if name not in names:
+            advice = suggest_option(name, names) if names else "There are none"
+            raise removal.build_error(f"there is no device {name!r}. {advice}")
+        if not confirm(f"Remove {name} from the VPN?", yes=options.yes):
+            raise PiclusterError("no VPN device was changed")
+        code = removal.remove(access, name)
     if options.json:
         print(json.dumps({"name": name, "removed": not code}, indent=2))
     elif not code:
         show_lines(f"✓ {name} can no longer connect")
-    if code:
-        show_message(f"{name} can still connect to any Pi that missed the change. Run `picluster up` until it succeeds")
+    if code == 1:
+        missed = join_with_and(sorted(removal.failures))
+        show_message(f"{name} was removed, except on {missed}, where the VPN stops within 3 minutes. Then run: picluster up")
+    elif code:
+        show_message(f"{name} can still connect, because no Pi got the change. Run this again")
     return code
+
+
+def _find_device_list(inventory: Inventory) -> AccessList | None:
+    from picluster.controller.cluster.revocation import AccessList  # noqa: PLC0415  it loads the planner
+
+    service = find_vpn_service(inventory)
+    if service is None or CONFIGURATION not in dict(service.secrets):
+        return None
+    return AccessList(service, CONFIGURATION, list_device_credentials, remove_device_section)
 
 
 def apply_server_configuration(path: Path, file: Path, before: str, after: str, *, yes: bool, as_json: bool) -> int:
@@ -176,8 +189,8 @@ def apply_server_configuration(path: Path, file: Path, before: str, after: str, 
     return its exit code.
 
     If `up` is declined, refuses the plan, raises or is interrupted, the old text is put back, so that the command can be
-    repeated. If it only reports failures, the new text stays. Raises RefusedPlanError for a refused plan, and PiclusterError
-    if the plan is declined or the file has changed meanwhile. `yes` applies the plan without confirmation, and `as_json`
+    repeated. If it only reports failures, the new text stays. Raises PiclusterError if the plan is refused or declined,
+    or the file has changed meanwhile. `yes` applies the plan without confirmation, and `as_json`
     sends the output of `up` to standard error.
     """
     from picluster.controller.commands.up_run import UpRun, UpSettings  # noqa: PLC0415  SSH is loaded where it is wanted
@@ -201,7 +214,7 @@ def apply_server_configuration(path: Path, file: Path, before: str, after: str, 
             raise
         if up_round.plan.refusals:
             replace_file_without_backup(file, before.encode())
-            raise RefusedPlanError("no VPN device was changed. Fix the problem above, then run this command again")
+            raise PiclusterError("no VPN device was changed. Fix the problem above, then run this command again")
         if up_round.report is None:
             replace_file_without_backup(file, before.encode())
             raise PiclusterError("no VPN device was changed")
@@ -231,6 +244,6 @@ COMMAND = CommandGroup(
         "remove a device from the VPN and disconnect it",
         Command(DeviceOptions, run_remove),
         "    picluster vpn remove phone    lock out a lost phone\n\n"
-        "The command runs `picluster up`. See docs/guides/vpn.md.",
+        "Your other edits wait, and a mistake in the inventory does not stop it. See docs/guides/vpn.md.",
     ),
 )

@@ -130,7 +130,14 @@ def _refuse_outdated_copy(situation: EditSituation) -> Refusal | None:
     if all(holdings.inventory and holdings.inventory.configuration.epoch > epoch for holdings in situation.seen.values()):
         return None  # each node refuses an older epoch by itself, even with --overwrite
     copy = situation.copy
-    reason = copy and copy.describe_undoing(copy.choose_newest(holdings.applied for holdings in situation.seen.values()))
+    if copy is None:
+        return None
+    newest = copy.choose_newest(holdings.applied for holdings in situation.seen.values())
+    if commands := copy.list_missed_removals(newest):
+        problem = "this copy of the secrets would bring back a VPN device or a site's user that was removed"
+        fix = f"Bring it up to date, or run here: {'; '.join(commands)}"
+        return Refusal(RefusalCode.OUTDATED_COPY, situation.asked.cluster, problem, fix)
+    reason = copy.describe_undoing(newest)
     return Refusal(RefusalCode.OUTDATED_COPY, situation.asked.cluster, reason, UPDATE_ADVICE) if reason else None
 
 

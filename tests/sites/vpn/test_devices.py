@@ -99,7 +99,6 @@ def test_the_list_has_no_keys(capsys):
         (["add", "phone"], None, "picluster vpn remove phone"),
         (["add", "a\n[Peer]"], None, "is not a valid device name"),
         (["add", "laptop", "--to", "home.toml"], None, "Choose another file"),
-        (["remove", "fone"], None, "phone"),
         (["add", "laptop"], "Address = 10.213.0.0/24", "Add Endpoint"),
         (["add", "laptop"], "Address = 10.213.0.1/32\nEndpoint = a:1", "are in use"),
         (["add", "laptop"], "Address = 192.0.2.0/24\nEndpoint = a:1", "in your home network"),
@@ -128,31 +127,24 @@ def test_the_sites_keep_their_address_and_are_answered_on_the_pi_with_the_tunnel
         load(text.replace("51820/udp", "51820"), "home.toml")
 
 
-@pytest.mark.parametrize("words", [["add", "laptop", "--to", "laptop.conf"], ["remove", "phone"]])
-def test_a_change_that_up_refuses_is_taken_back(server, tmp_path, capsys, words):
+def test_a_device_that_up_refuses_is_taken_back(server, tmp_path, capsys):
     path, before = tmp_path / "home.toml", server.read_text()
     make_secrets(path, [], Keyring.fresh, make_key_pair, create_file)
     path.write_text(path.read_text() + '[services.a]\nunit = "a"\nrun = "everywhere"\nfiles = { "/etc/a" = "absent" }\n')
-    assert main(["vpn", *words, "--yes"]) == 2
+    assert main(["vpn", "add", "laptop", "--to", "laptop.conf", "--yes"]) == 2
     assert "absent cannot be read" in capsys.readouterr().err
     assert server.read_text() == before
     assert not (tmp_path / "laptop.conf").exists()
 
 
-@pytest.mark.parametrize("words", [["add", "laptop", "--to", "laptop.conf"], ["remove", "phone"]])
 @pytest.mark.parametrize("is_refused", [True, False])
-def test_a_refused_plan_restores_the_devices_and_a_failed_node_does_not(server, monkeypatch, capsys, words, is_refused):
+def test_a_refused_plan_restores_the_devices_and_a_failed_node_does_not(server, monkeypatch, is_refused):
     folder = server.parent.parent
     before = server.read_text()
     make_secrets(folder / "home.toml", [], Keyring.fresh, make_key_pair, create_file)
     refusals = (Refusal("code", "data", "the data would be lost", "Undo the edit"),) if is_refused else ()
     up_round = UpRound(Plan((), refusals=refusals), Report((NodeReport("pi1", State.FAILED),), 0.0))
     monkeypatch.setattr(UpRun, "plan_and_apply", lambda _self, _limit: up_round)  # A real refusal needs nodes with data.
-    assert main(["vpn", *words, "--yes", "--json"]) == 2
+    assert main(["vpn", "add", "laptop", "--to", "laptop.conf", "--yes", "--json"]) == 2
     assert (server.read_text() == before) == is_refused
-    if words[0] == "add":
-        assert (folder / "laptop.conf").exists() != is_refused
-    else:
-        said = capsys.readouterr()
-        assert json.loads(said.out) == {"name": "phone", "removed": False}
-        assert ("phone can still connect to any Pi that missed the change" in said.err) != is_refused
+    assert (folder / "laptop.conf").exists() != is_refused
