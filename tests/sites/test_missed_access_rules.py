@@ -4,7 +4,14 @@ import pytest
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.snapshot import QuorumView
-from picluster.sites.missed_access_rules import AWAY_S, REPORTING_S, AccessRuleWatch, judge_access_rules
+from picluster.sites.missed_access_rules import (
+    AWAY_S,
+    REPORTING_S,
+    VPN_PATIENCE_S,
+    AccessGuard,
+    AccessRuleWatch,
+    judge_access_rules,
+)
 from picluster.sites.settings import REVERSE_PROXY
 from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, cluster, everywhere
 
@@ -47,3 +54,14 @@ def test_a_proxy_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, go
     assert watch.decide(2, reverse_proxies(quorum=ALONE), is_confirmed=True)
     assert watch.decide(2 + away_s, CURRENT, is_confirmed=True), "the others' reports are still the old ones"
     assert watch.decide(4 + away_s, OUTDATED, is_confirmed=True) is goes_on
+
+
+def test_a_vpn_is_judged_by_its_own_version_and_stops_even_if_its_node_was_never_away():
+    guard = AccessGuard("wireguard", "", "", VPN_PATIENCE_S)
+    outdated = cluster(everywhere(name=REVERSE_PROXY), everywhere((RUNNING, Code.OUTDATED), name="wireguard"))
+    assert AccessRuleWatch("pi1").decide(1, outdated, is_confirmed=False)
+    assert not AccessRuleWatch("pi1", guard).decide(1, outdated, is_confirmed=False), "after a boot"
+    watch = AccessRuleWatch("pi1", guard)
+    assert watch.decide(1, outdated, is_confirmed=True), "an up is under way"
+    assert not watch.decide(1 + VPN_PATIENCE_S, outdated, is_confirmed=True)
+    assert watch.decide(99, cluster(everywhere(name="wireguard")), is_confirmed=False)

@@ -1,19 +1,22 @@
-"""A phone beyond the home's router opens a site with a public certificate through the VPN, while a Pi loses its power."""
+"""A phone beyond the home's router opens a site with a public certificate through the VPN, while a Pi loses its power.
+Then the phone, a site's user and that Pi lose their access."""
 
+import base64
 import http.client
-import re
+import shutil
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
+import bcrypt
 import dns.exception
 import dns.message
 import dns.query
 import pytest
 
-from picluster.sites.vpn.devices import read_wireguard_setting
-from tests.machines.cluster.reports import ask_json
+from picluster.sites.vpn.devices import read_wireguard_setting, remove_device_section
+from tests.machines.cluster.reports import ask_json, list_reasons
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, phone_beyond, tunnel
 from tests.sites.public import DOMAIN, TOKEN, authority
@@ -34,6 +37,11 @@ address = "web"
 service = "photos"
 port = 2342
 visitor_address = true
+
+[sites."private.home"]
+service = "photos"
+port = 2342
+users = "family"
 
 """
 UNIT = "[Service]\nExecStart=/usr/bin/python3 /usr/local/lib/photos.py\n[Install]\nWantedBy=multi-user.target\n"
@@ -85,6 +93,9 @@ def set_up(stage, ca):
     credentials = stage.desk / f"home.secrets/{DOMAIN}.env"
     credentials.touch(0o600)
     credentials.write_text(ca.credentials(trusted=TRUSTED))
+    users = stage.desk / "home.secrets/family.htpasswd"
+    users.touch(0o600)
+    users.write_text("".join(f"{user}:{bcrypt.hashpw(b'word', bcrypt.gensalt(4)).decode()}\n" for user in ("anna", "bert")))
     for name in stage.names:
         stage.pi(name).run("ip", "route", "replace", "default", "via", ROUTER)
         stage.pi(name).host_path_of(TRUSTED).write_bytes(ca.own_certificate.read_bytes())
@@ -99,9 +110,63 @@ def finished(stage, *words, code=0):
     return said
 
 
+def log_in(user):
+    unverified = ssl.create_default_context()
+    unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+    login = base64.b64encode(f"{user}:word".encode()).decode()
+    with suppress(OSError), closing(http.client.HTTPSConnection(WEB, timeout=5, context=unverified)) as visit:
+        visit.request("GET", "/", headers={"Host": "private.home", "Authorization": f"Basic {login}"})
+        return visit.getresponse().status
+    return None
+
+
+def list_peers(stage, name):
+    return stage.pi(name).run("sh", "-c", "wg show picluster peers 2>/dev/null || echo closed").split()
+
+
+def take_access_away(stage, off, opens):
+    inventory, server = stage.desk / "home.toml", stage.desk / "home.secrets/wireguard.conf"
+    text = inventory.read_text()
+    shutil.copy(server, stage.desk / "stale.conf")
+    inventory.write_text(text.replace("[services.wireguard]", "[services.wireguard"))
+    assert log_in("anna") == 200
+    finished(stage, "vpn", "remove", "phone", "--yes", code=1)
+    finished(stage, "services", "password", "anna@private.home", "--remove", "--yes", code=1)
+    assert not opens()
+    stage.until(lambda: (log_in("anna"), log_in("bert")) == (401, 200), "only anna is refused")
+    inventory.write_text(text)
+
+    stage.world.plug(off)
+    for service in ("wireguard", "front-door"):
+        stage.until(lambda name=service: ("guards-unconfirmed",) in list_reasons(stage, name), f"{service} waits", 150.0)
+    assert list_peers(stage, off) == ["closed"]
+
+    shutil.copy(stage.desk / "stale.conf", server)
+    assert "picluster vpn remove phone" in finished(stage, "up", "--yes", "--overwrite", code=2)
+    server.write_text(remove_device_section(server.read_text(), "phone"))
+    finished(stage, "up", "--yes")
+    stage.until(lambda: [list_peers(stage, name) for name in stage.names] == [[]] * 3, "all Pis serve without the phone")
+    assert not opens()
+
+
+def remove_a_pi(stage, name):
+    secrets = stage.desk / "home.secrets"
+    marks = [
+        TOKEN,
+        "PRIVATE KEY-----",
+        (secrets / "cluster.key").read_text().split()[-1],
+        read_wireguard_setting((secrets / "wireguard.conf").read_text(), "PrivateKey"),
+    ]
+    stage.pi(name).host_path_of("/root/marks").write_text("".join(f"{mark}\n" for mark in marks))
+    search = "grep -rlFf /root/marks /etc/picluster* /etc/wireguard /etc/haproxy /var/lib/picluster*; true"
+    assert len(stage.pi(name).run("sh", "-c", search).split()) >= len(marks)
+    finished(stage, "node", "remove", name, "--yes")
+    assert stage.pi(name).run("sh", "-c", search).split() == []
+
+
 @pytest.mark.needs("pebble", "wg", "wireguard-go", "nft", "ip")
 @pytest.mark.rare
-@fresh(3, powered=False, most_s=570.0)
+@fresh(3, powered=False, most_s=900.0)
 def test_a_phone_outside_opens_a_site_whichever_pi_dies(stage):
     phone, file = phone_beyond(stage.world.connect_guest("router", ROUTER_MAC, [f"{ROUTER}/24"])), stage.desk / "phone.conf"
     with authority(stage.desk, SWITCH, LIFETIME_S) as ca:
@@ -142,7 +207,5 @@ def test_a_phone_outside_opens_a_site_whichever_pi_dies(stage):
             stage.until(lambda: ca.issued > issued and opens() and seen[-1][1] != serial, "it is renewed", LIFETIME_S)
             assert {f"{visit[0]}/32" for visit in seen if visit} == {read_wireguard_setting(configuration, "Address")}
 
-            said = finished(stage, "vpn", "remove", "phone", "--yes", code=1)
-            assert "✓ phone" not in said, "the Pi that is off still has its key"
-            assert re.search(r"(?m)^phone .*picluster up", said), said
-            assert not opens()
+            take_access_away(stage, first, opens)
+        remove_a_pi(stage, first)
