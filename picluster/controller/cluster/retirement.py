@@ -15,7 +15,6 @@ from picluster.agent.install.companion import PLUGS
 from picluster.backup import places
 from picluster.backup.places import TIMER
 from picluster.core.model.containers import MOUNTS, is_within
-from picluster.notifications.paths import SETTINGS
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool
@@ -32,8 +31,9 @@ from picluster.services.updates.node_paths import RECORDS
 from picluster.services.updates.record import offer_stamp_name
 from picluster.volumes.install import replicator
 
+RECEIVERS = f"{CONFIGURATION}/notify.json"
 OWN_SECRETS = (
-    *(f"{CONFIGURATION}/cluster.key", replicator.KEY, PLUGS, SETTINGS, places.KEY, places.ENVIRONMENT),
+    *(f"{CONFIGURATION}/cluster.key", replicator.KEY, PLUGS, RECEIVERS, places.KEY, places.ENVIRONMENT),
     *(f"{places.CLUSTER_FILES}.{number}" if number else places.CLUSTER_FILES for number in range(places.MOST_PARTS)),
 )
 """The encrypted archive beside a repository is not among them: with the recovery sheet, it opens those backups."""
