@@ -332,7 +332,8 @@ def test_a_verb_loads_nothing_heavy_before_it_is_needed(verb: str) -> None:
     controller -= {"picluster.controller.commands", "picluster.controller.commands.handover_progress", module_of(verb)}
     if verb == "key":
         controller -= {"picluster.controller.commands.set_up_options"}
-        assert controller == {"picluster.controller.cluster", "picluster.controller.cluster.key_file"}
+        light = ("", ".key_file", ".commands", ".commands.key_step")
+        assert controller == {f"picluster.controller.cluster{name}" for name in light}
     if verb in {"standby", "active", "move", "identify", "reload", "check"}:
         assert not controller
 
