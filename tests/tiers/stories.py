@@ -89,6 +89,7 @@ COVERED = {
     "portable/test_readme": "cli controller",
     "portable/test_s3": "backup",
     "portable/test_windows": "core/portable cli",
+    "provision/test_image_volumes": "services/containers services/sections controller/edits",
     "provision/test_all_keys": "controller/plan provision services/install",
     "provision/test_cards": "cards discovery",
     "provision/test_controllers": "controller/commands provision/trust",
