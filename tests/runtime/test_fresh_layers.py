@@ -162,17 +162,6 @@ def test_a_program_that_is_missing_is_not_put_down_to_the_layer(app):
     assert (app.list_layers(), read_note(app, "app.layer")) == (["current", "old"], ())
 
 
-def test_a_volume_that_cannot_hold_an_overlay_keeps_the_container_down(app):
-    folders = {name: app.podman.place / name for name in ("lowerdir", "upperdir", "workdir")}
-    for folder in folders.values():
-        folder.mkdir()
-    with mounted(app, "-t", "overlay", "-o", ",".join(f"{name}={path}" for name, path in folders.items()), "overlay"):
-        with pytest.raises(AssertionError, match="disposable"):
-            app.run(":")
-        assert [reason.code for reason in read_note(app, "app.layer")] == [Code.LAYER_NOT_KEPT]
-        assert app.list_layers() == ["current"]
-
-
 def test_a_volume_without_room_for_a_layer_keeps_the_container_down(app):
     with mounted(app, "-t", "tmpfs", "-o", "nr_inodes=4", "tmpfs"), pytest.raises(AssertionError, match="No space left"):
         app.run(":")

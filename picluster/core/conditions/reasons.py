@@ -167,7 +167,7 @@ SENTENCES = {
     Code.LAYER_SET_ASIDE: "it has restarted without {} from outside its volumes, in {}",
     Code.LAYER_UNKNOWN: "its files outside its volumes cannot be checked",
     Code.FRESH_LAYER: "its earlier files outside its mounts are set aside, since {}",
-    Code.LAYER_NOT_KEPT: "its files outside its mounts cannot be kept, since its volume {}",
+    Code.LAYER_NOT_KEPT: "its files outside its mounts have no replica or backup, since its volume {}",
     Code.CERTIFICATE_AWAITED: "waiting for a certificate for {}",
     Code.CERTIFICATE_UNSAVED: "no certificate for {} can be installed: {}",
     Code.CERTIFICATE_MISSING: "no certificate for {}: {}",

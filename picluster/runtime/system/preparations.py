@@ -6,6 +6,7 @@ import os
 from collections.abc import Sequence
 
 from picluster.runtime.system.layers.from_podman import is_app
+from picluster.runtime.system.layers.placement import place_layers
 from picluster.runtime.system.layers.renames import follow_rename
 from picluster.runtime.system.layers.selection import open_layers, select_layer
 from picluster.runtime.system.mounts.databases import renew_folder, widen_commit_log
@@ -35,7 +36,7 @@ def prepare_files(container: NewContainer, preparations: Sequence[Sequence[str]]
         match preparation:
             case "layer", layers, layer_settings:
                 follow_rename(layers)
-                open_layers(container, layers)
+                open_layers(container, place_layers(container.name, container.pins, layers))
             case "adopt", source, earlier:
                 adopt_folder(source, earlier)
             case "fill", source, target:

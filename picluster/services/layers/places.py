@@ -45,9 +45,11 @@ SET_ASIDE = "/var/lib/containers/picluster-layers"
     NAME/has-data        0.7.0 has found data in the layer of the present container
     NAME/current/        its layer while it has a unit of 0.7.0. The first start by a later unit moves it into the volume
     NAME/aside-TIME/     that layer, if it has not fitted into the volume
+    NAME/on-card         its volume cannot hold a layer, so this folder stands in for `VOLUME/_layers/NAME`
     NAME/managed         Podman's own layer has none of its files any more
 """
 MARK = "has-data"
+ON_CARD = "on-card"
 
 
 def is_replaced_by_update(layer: str) -> bool:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.edits import swap
+from picluster.provision.remote.edits.layer_usage import find_layer_on_card
 from picluster.provision.remote.edits.places import classify_mounts, locate_in_volume
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
@@ -43,7 +44,8 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
 def _find_layer(node: Node, request: dict[str, Any]) -> Path | None:
     if request["is_copied"] and not classify_mounts(node).get(request["volume"]):
         return None
-    return locate_in_volume(node.locate(request["volume"]), request["layer"])
+    on_card = find_layer_on_card(node, Path(request["request"]).name)
+    return on_card or locate_in_volume(node.locate(request["volume"]), request["layer"])
 
 
 def _measure_layer(node: Node, request: dict[str, Any]) -> dict[str, int | None]:

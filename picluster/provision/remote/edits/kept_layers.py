@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Optional
 
 from picluster.provision.remote.edits import swap
-from picluster.provision.remote.edits.layer_usage import list_files
+from picluster.provision.remote.edits.layer_usage import find_layer_on_card, list_files
 from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
@@ -33,9 +33,11 @@ def find_layers(
     `layer_volumes`, which tell by container where it has its layer now."""
     found = [(path, path, SET_ASIDE) for path in node.locate(SET_ASIDE).glob("[!.]*/[0-9]*") if not path.suffix]
     for files in node.locate(SET_ASIDE).glob("[!.]*/[aco]*/files"):
-        unit = node.read_text(f"/etc/systemd/system/container-{files.parents[1].name}.service")
+        name = files.parents[1].name
+        unit = node.read_text(f"/etc/systemd/system/container-{name}.service")
         is_of_0_7 = unit and " layer " not in unit and '["layer", ' not in unit  # such a unit still uses it
-        if files.parent.name != "current" or not is_of_0_7:
+        stands_in = unit and f"_layers/{name}" in unit and find_layer_on_card(node, name)
+        if files.parent.name != "current" or not (is_of_0_7 or stands_in):
             found.append((files.parent, files, SET_ASIDE))
     for volume in open_volumes:
         top = node.locate(volume)

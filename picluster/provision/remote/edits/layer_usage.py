@@ -34,6 +34,12 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
         channel.send("layers", usage=measure_layers(node, request["layers"]))
 
 
+def find_layer_on_card(node: Node, name: str) -> Path | None:
+    """Return the current layer of a container whose volume cannot hold one."""
+    layers = node.locate(f"{SET_ASIDE}/{name}")
+    return layers / "current" if (layers / "on-card").exists() else None
+
+
 def _measure_local(node: Node, name: str, volume: str) -> dict[str, Any]:
     """A container of 0.7.0 has its files in Podman's layer until its first start after the upgrade."""
     folders = [container.layer for container in list_containers(node) if container.name == name]
@@ -54,7 +60,8 @@ def measure_layers(node: Node, layers: Mapping[str, Sequence[str]]) -> dict[str,
     for container in list_containers(node):
         if container.name in layers:
             volume, folder = layers[container.name]
-            files = locate_in_volume(node.locate(volume), folder)
+            on_card = find_layer_on_card(node, container.name)
+            files = on_card / "files" if on_card else locate_in_volume(node.locate(volume), folder)
             if files.is_dir() and container.configuration.exists():
                 usage[container.name] = measure_layer(files, container, time.time())
     return usage

@@ -19,10 +19,10 @@ from picluster.runtime.system.mounts.pins import Pins
 def note_mount_fault(name: str) -> None:
     """The layer is blamed only if an empty one can be mounted. Otherwise the storage may be failing."""
     pins = Pins(name)
-    if os.path.ismount(pins / MERGED) or not _try_mount(pins, f"{pins / PIN}/{CURRENT}"):
+    if os.path.ismount(pins / MERGED) or not try_mount(pins, f"{pins / PIN}/{CURRENT}"):
         return
     empty = begin_layer(pins / PIN, "none")
-    code = _try_mount(pins, empty)
+    code = try_mount(pins, empty)
     remove_tree(empty)
     if not code:
         note_fault(name, SUSPECTED, "cannot be mounted")
@@ -30,7 +30,7 @@ def note_mount_fault(name: str) -> None:
         note_fault(name, NOT_KEPT, "cannot hold an overlay")
 
 
-def _try_mount(pins: Pins, layer: str) -> int:
+def try_mount(pins: Pins, layer: str) -> int:
     """Return the number of the error with which the layer cannot be mounted, or 0."""
     with pins.add_temporary("lower") as lower, pins.add_temporary("probe") as point:
         try:

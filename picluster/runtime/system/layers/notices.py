@@ -28,9 +28,9 @@ CAUSES = {
 """Why 0.9.0 has replaced a layer, by the text of its link."""
 
 
-def note_replaced_layer(name: str, layers: str) -> None:
-    """Name the layer that 0.9.0 has replaced with the current one without the owner's asking, for as long as it exists."""
-    reason: tuple[str, ...] = ()
+def note_layer_state(name: str, layers: str, *, is_on_card: bool) -> None:
+    """Tell that the layer is on the card, or name the one that 0.9.0 has replaced with it, for as long as that exists."""
+    reason: tuple[str, ...] = (NOT_KEPT, "cannot hold them") if is_on_card else ()
     if replaced := read_link(f"{layers}/{CURRENT}/{REPLACES}"):
         aside = os.path.join(layers, replaced)  # one on the card has an absolute path
         if os.path.isdir(f"{aside}/files"):

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 
 from picluster.runtime.rules.layer_choice import (
@@ -17,7 +16,7 @@ from picluster.runtime.rules.layer_choice import (
     is_layer_for,
     plan_layer_change,
 )
-from picluster.runtime.system.layers.notices import NOT_KEPT, SUSPECTED, note_fault, note_replaced_layer
+from picluster.runtime.system.layers.notices import SUSPECTED, note_fault, note_layer_state
 from picluster.runtime.system.layers.store import begin_layer, end_trial, has_files, replace_layer, set_aside
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.folders import open_folder, read_link, remove_tree, replace_link
@@ -25,13 +24,11 @@ from picluster.runtime.system.mounts.kernel import forbid_links
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import remove_file, say
 from picluster.runtime.system.programs import run
-from picluster.services.layers.places import FRESH_REQUESTS, SET_ASIDE
+from picluster.services.layers.places import FRESH_REQUESTS, ON_CARD, SET_ASIDE
 
 MANAGED = "managed"
 PIN = "layers"
 FULL = (errno.ENOSPC, errno.EDQUOT)
-UNSUPPORTED = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
-"""The errors of a file system that has no links or modes, such as exFAT and SMB."""
 FITTING_SHARE = 0.9
 
 
@@ -64,8 +61,7 @@ def _adopt_local_layer(name: str, layers: str) -> None:
         return
     key = f"{os.readlink(f'{earlier}/key').rpartition(' ')[0]} {ANY_SETTINGS}"
     try:
-        with _note_unsupported_volume(name):
-            _copy_layer(earlier, layers, key)
+        copy_layer(earlier, layers, key)
     except OSError as error:
         remove_tree(f"{layers}/new")
         if error.errno not in FULL:
@@ -80,7 +76,7 @@ def _adopt_local_layer(name: str, layers: str) -> None:
     say(f"the files that {name} had outside its mounts are in its volume from now on")
 
 
-def _copy_layer(earlier: str, layers: str, key: str) -> None:
+def copy_layer(earlier: str, layers: str, key: str) -> None:
     """A layer that would leave the mounts no room does not fit."""
     space = os.statvfs(layers)
     needed_bytes = int(run("du", "--summarize", "--block-size=1", earlier).split()[0])
@@ -94,17 +90,6 @@ def _copy_layer(earlier: str, layers: str, key: str) -> None:
     os.rename(draft, f"{layers}/{CURRENT}")
     with open_folder(layers) as folder:
         folder.sync()
-
-
-@contextmanager
-def _note_unsupported_volume(name: str) -> Iterator[None]:
-    """Without a layer, the container would lose its files at each start. So it stays down."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno in UNSUPPORTED:
-            note_fault(name, NOT_KEPT, "cannot store them")
-        raise
 
 
 def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequence[str]) -> None:
@@ -128,8 +113,7 @@ def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequ
         os.rename(f"{layers}/{change.restored}", current)
         replace_link(f"{current}/key", str(key))
     else:
-        with _note_unsupported_volume(container.name):
-            os.rename(begin_layer(layers, str(key)), current)
+        os.rename(begin_layer(layers, str(key)), current)
 
 
 def follow_request(name: str, *, has_layer: bool) -> None:
@@ -140,4 +124,4 @@ def follow_request(name: str, *, has_layer: bool) -> None:
             replace_layer(layers)
             say(f"{name} starts on a fresh layer. Its earlier one is set aside: picluster services kept")
         remove_file(request)
-    note_replaced_layer(name, layers)
+    note_layer_state(name, layers, is_on_card=has_layer and os.path.exists(f"{SET_ASIDE}/{name}/{ON_CARD}"))

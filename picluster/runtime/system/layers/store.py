@@ -11,12 +11,15 @@ from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.mounts.folders import find_folder, open_folder, read_link, remove_tree
 from picluster.runtime.system.notes import remove_file, say
 from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, IN_USE, SET_ASIDE, TRIAL
+from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, IN_USE, ON_CARD, SET_ASIDE, TRIAL
 
 
 def locate_layers(name: str, preparations: Sequence[Sequence[str]]) -> str:
     """Return the folder of the container's layers. A unit of 0.7.0 names none."""
-    return next((words[1] for words in preparations if words[0] == "layer" and words[1]), f"{SET_ASIDE}{INSIDE}{name}")
+    card = f"{SET_ASIDE}{INSIDE}{name}"
+    if os.path.exists(f"{card}/{ON_CARD}"):
+        return card
+    return next((words[1] for words in preparations if words[0] == "layer" and words[1]), card)
 
 
 def begin_layer(layers: str, key: str) -> str:
