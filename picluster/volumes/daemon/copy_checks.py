@@ -98,6 +98,13 @@ class CopyChecks:
         except VolumeError:
             return False
 
+    def ask_for_use(self, peer: str, volume: Volume) -> bool:
+        """Return whether another node answers, and has the volume open."""
+        try:
+            return self._node.call(peer, ListSnapshots(volume.name)).is_open
+        except VolumeError:
+            return False
+
     def _ask_for_holding(self, peer: str, volume: Volume, record: Record) -> Holding | None:
         """Ask another node what it has of the volume, and return None if it is silent. A silent node that a recovery has
         given up counts as empty."""

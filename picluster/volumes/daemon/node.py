@@ -40,6 +40,9 @@ class SnapshotStorage(Protocol):
     def turn(self, volume: Volume) -> int:
         """Return the turn (the numbered opening of the volume) of this node's newest data, or 0 if there is none."""
 
+    def note_turn(self, volume: Volume, turn: int) -> None:
+        """Replace the note of the turn in which a service last used the data here."""
+
     def position(self, volume: Volume) -> str:
         """Return the name of the newest snapshot whose data is here, or an empty string if there is no data."""
 

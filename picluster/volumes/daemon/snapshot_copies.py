@@ -29,6 +29,7 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender, read_confirmed_times
 from picluster.volumes.daemon.volume_lease import LeaseState
+from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
 from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_loss_within_keep, is_same_identity
 from picluster.volumes.rules.messages import (
@@ -451,6 +452,37 @@ class SnapshotCopies:
         else:
             files.drop_live(volume)
 
+    def _retire_data_of_unknown_turn(self, volume: Volume) -> None:
+        """Set aside what a service has used here if its turn cannot be read, so that the copy can be renewed.
+
+        Raises UnknownTurnError, and changes nothing, unless another node uses the volume now.
+        """
+        node = self._node
+        if self.is_open(volume):
+            return
+        try:
+            node.files.turn(volume)
+        except UnknownTurnError:
+            record = self._record.read(volume)
+            if record.writer in ("", node.name) or not self._checks.ask_for_use(record.writer, volume):
+                raise
+            with self._locks[volume.name]:
+                if not self.is_open(volume) and node.lease_ns(volume.name) <= node.now_ns():
+                    self._replace_unknown_turn(volume, 0)
+
+    def _replace_unknown_turn(self, volume: Volume, turn: int) -> None:
+        """If the turn of the data that a service has used here cannot be read, note this one. With 0, that data is set aside
+        until the owner deletes it. Otherwise a snapshot of an earlier turn is, since it may have arrived later."""
+        files = self._node.files
+        try:
+            files.turn(volume)
+        except UnknownTurnError:
+            if not turn:
+                self._report_kept(volume, files.set_aside(volume))
+            files.note_turn(volume, turn)
+            if (names := files.snapshots(volume)) and turn_of(names[-1]) < turn:
+                self._report_kept(volume, files.keep_snapshot(volume, names[-1]))
+
     # ── what it has ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def is_open(self, volume: Volume) -> bool:
@@ -466,6 +498,8 @@ class SnapshotCopies:
         """
         with self._locks[volume.name]:
             self._node.files.prepare(volume)
+        self._retire_data_of_unknown_turn(volume)
+        with self._locks[volume.name]:
             if self._node.files.has_damaged_spool(volume):
                 self._apply_spool(volume)
         self._update_card_share(volume)  # outside the lock, which the end of a lease needs: this waits for the card
@@ -536,6 +570,7 @@ class SnapshotCopies:
                 raise VolumeError("a service is already using this copy")
             self._node.files.prepare(volume)
             record = self._record.read_to_open(volume)
+            self._replace_unknown_turn(volume, record.turn if record.writer == self._node.name else 0)
             if self._node.files.has_damaged_spool(volume):
                 self._node.files.discard_spool(volume)
             local_holding = self._checks.read_local_holding(volume)

@@ -15,12 +15,17 @@ from collections.abc import Collection
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import DAY_S
+from picluster.errors import VolumeError
 
 CHECK_S = 7 * DAY_S
 WARNING_S = 30 * DAY_S
 """How long the status names a card that has returned damaged data."""
 BLOCK_BYTES = 4 << 20
 """Mirrors are compared in blocks of this size."""
+
+
+class UnknownTurnError(VolumeError):
+    """The note of the turn in which a service last used the data cannot be read. That data may be the newest, or not."""
 
 
 @frozen_dataclass

@@ -38,6 +38,7 @@ from picluster.core.system.files import sync_directory_entries
 from picluster.core.system.programs import run, space_of, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
+from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE, name_kept_snapshot, parse_kept_snapshot
 from picluster.volumes.rules.lineage import Lineage, is_same_identity
 from picluster.volumes.rules.send_streams import count_changed_bytes
@@ -116,11 +117,15 @@ class VolumeFiles:
         """Return the turn (the numbered opening of the volume) of this node's newest data, or 0 if there is none."""
         return max([self._read_live_turn(volume), *map(turn_of, self.snapshots(volume))])
 
+    def note_turn(self, volume: Volume, turn: int) -> None:
+        """Replace the note of the turn in which a service last used the data here."""
+        self._write_with_spare_space(volume, lambda: write_turn_file(self._get_mount_point(volume), turn))
+
     def position(self, volume: Volume) -> str:
         """Return the name of the newest snapshot whose data is here, or an empty string if there is no data. Data that a
         service has used counts as the next snapshot."""
-        names = self.snapshots(volume)
         turn = self._read_live_turn(volume)
+        names = self.snapshots(volume)
         if not turn or not (self._get_mount_point(volume) / "live").exists() or (names and turn_of(names[-1]) > turn):
             return "".join(names[-1:])
         moved_positions = (name for name in self.lineage(volume).ancestors if turn_of(name) == turn)  # without its snapshots
@@ -193,7 +198,8 @@ class VolumeFiles:
         path = Path(volume.path)
         names = list_applied(top)
         live = top / "live"
-        if names and turn_of(names[-1]) > self._read_live_turn(volume):
+        live_turn = self._read_live_turn(volume)
+        if names and turn_of(names[-1]) > live_turn:
             self.set_aside(volume)
             take_snapshot(top / names[-1], live, read_only=False)
             arrival = time.localtime((top / f"{names[-1]}.done").stat().st_mtime)
@@ -202,7 +208,7 @@ class VolumeFiles:
             data_description = "its own newest data"
         else:
             data_description = self._import_initial_data(volume)
-        self._write_with_spare_space(volume, lambda: write_turn_file(top, turn))
+        self.note_turn(volume, turn)
         if not self.is_mounted(volume):
             path.mkdir(parents=True, exist_ok=True)
             run("mount", "--bind", str(live), str(path))
@@ -294,7 +300,10 @@ class VolumeFiles:
         top = self._get_mount_point(volume)
         if not (top / "live").exists():
             return False
-        if name not in self.snapshots(volume) or turn_of(name) != self._read_live_turn(volume):
+        try:
+            if turn_of(name) != self._read_live_turn(volume) or name not in self.snapshots(volume):
+                return True
+        except UnknownTurnError:  # so an open volume is still copied, and nothing is deleted
             return True
         live = top / "live"
         snapshot = read_transactions(top / name)
@@ -489,10 +498,16 @@ class VolumeFiles:
         return self._spools.get(volume.name) or self._spools.setdefault(volume.name, Spool(self._get_mount_point(volume)))
 
     def _read_live_turn(self, volume: Volume) -> int:
-        """Return the turn in which a service last used the data here, or 0 if none is noted."""
-        with suppress(OSError, ValueError):
+        """Return the turn in which a service last used the data here, or 0 if none is noted. Raises UnknownTurnError."""
+        try:
             return int((self._get_mount_point(volume) / "turn").read_text(encoding="ascii"))
-        return 0
+        except (FileNotFoundError, ValueError):  # a power cut can leave the file empty
+            return 0
+        except OSError as error:
+            raise UnknownTurnError(
+                f"the age of this copy of {volume.name} cannot be read ({error.strerror}). If no other node can take "
+                f"over, run picluster volumes accept {volume.name} --node {self._node}"
+            ) from error
 
     @contextmanager
     def _guard_new_snapshot(self, volume: Volume, name: str) -> Iterator[None]:

@@ -16,6 +16,7 @@ from picluster.volumes.daemon.daemon import Replicator
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.snapshot_sender import Sender
 from picluster.volumes.rules import messages
+from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import next_snapshot_name, sort_snapshot_names, turn_of
@@ -33,6 +34,7 @@ class Disk:
     def __init__(self):
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
         self.kept_prefixes = []
+        self.is_turn_readable = True
         self.mounted, self.used_percent, self.noted = False, 0, Lineage()
         self.in_spool = ""
         """The one of `copies` that is not applied."""
@@ -103,7 +105,12 @@ class Disk:
     def drop_live(self, _volume):
         self.live, self.live_turn = None, 0
 
+    def note_turn(self, _volume, turn):
+        self.live_turn, self.is_turn_readable = turn, True
+
     def turn(self, volume):
+        if not self.is_turn_readable:
+            raise UnknownTurnError("its age cannot be read")
         return max([self.live_turn, *map(turn_of, self.snapshots(volume))])
 
     def position(self, volume):

@@ -72,3 +72,37 @@ def test_a_damaged_copy_that_is_dropped_is_sent_anew_and_the_one_in_use_is_never
     house.until_current("pi1", "pi2")
     house.cut("pi1")
     assert house.start("pi2") == ["saved"]
+
+
+def lose_turn(house):
+    """pi1 has a write that pi2 lacks, and cannot read its turn after a power cut."""
+    house.cut("pi1")
+    house.holder = ""
+    disk = house.disks["pi1"]
+    disk.live.append("beyond")
+    disk.is_turn_readable = False
+    house.boot("pi1")
+    return disk
+
+
+def test_data_of_unknown_turn_is_kept_and_replaced_once_another_node_has_taken_over(house):
+    disk = lose_turn(house)
+    house.replicators["pi1"].poll_volume("diary")
+    assert ("cannot be read" in str(house.notes["pi1"]), disk.kept) == (True, [])
+    house.start("pi2").append("later")
+    house.replicators["pi1"].poll_volume("diary")
+    until(lambda: ["saved", "later"] in list(disk.copies.values()))
+    house.until_current("pi1", "pi2")
+    assert (disk.kept[0], disk.kept_prefixes[0]) == (["saved", "beyond"], "")
+
+
+def test_data_of_unknown_turn_stays_until_the_owner_accepts_it(house):
+    disk = lose_turn(house)
+    house.holder = "pi1"
+    replicator = house.replicators["pi1"]
+    with pytest.raises(VolumeError, match="cannot be read"):
+        replicator.open("diary")
+    replicator.poll_volume("diary")
+    assert (disk.live, disk.kept) == (["saved", "beyond"], [])
+    replicator.accept("diary")
+    assert house.start("pi1") == ["saved", "beyond"]

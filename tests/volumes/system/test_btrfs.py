@@ -53,6 +53,21 @@ def test_what_was_written_right_after_a_takeover_is_still_the_newest(pis):
     assert pis[1].after_a_power_cut().open(3).file.read_bytes() == b"newer"
 
 
+def test_a_turn_that_cannot_be_read_decides_nothing(pis):
+    pi = pis[1].open(2)
+    name = pi.files.snapshot(pi.volume, 2)
+    pi.write(b"newer")
+    pi.files.close(pi.volume)
+    (note := pi.place / "diary/turn").unlink()
+    note.symlink_to("/proc/self/mem")  # reading its start fails with EIO
+    for method in (pi.files.turn, pi.files.position, lambda volume: pi.files.open(volume, 3)):
+        with pytest.raises(VolumeError, match="Input/output error"):
+            method(pi.volume)
+    assert pi.files.has_changes_since(pi.volume, name)
+    pi.files.note_turn(pi.volume, 2)
+    assert pi.open(3).file.read_bytes() == b"newer"
+
+
 def test_an_app_starts_again_after_it_has_filled_its_volume_and_the_spare_space(tmp_path, last):
     pi = Pi(tmp_path, last).open(1)
     for name in ("files", "work"):
