@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
@@ -34,6 +35,8 @@ class NeededPort:
     """The nodes that call it; None for all."""
     first: int = 0
     """The start of a range that ends with `number`, which is tested for all of it."""
+    is_for_containers: bool = False
+    """Whether the node's own containers may call it. They keep their addresses then, unlike those of other nodes."""
 
     @property
     def is_for_clients(self) -> bool:
@@ -65,4 +68,11 @@ def list_needed_ports(query: PortQuery) -> list[NeededPort]:
     """Return the node's ports, the most important first. A port with several uses appears once for each."""
     ports = [NeededPort(query.node.port, "udp", "agent", Use.PEERS)]
     ports += [port for part in load_feature_parts("ports", Ports) for port in part.list_ports(query)]
+    if _has_bridged_containers(query):
+        ports = [replace(port, is_for_containers=port.use is Use.CLIENTS) for port in ports]
     return sorted(dict.fromkeys(ports), key=lambda port: (port.use, port.number))
+
+
+def _has_bridged_containers(query: PortQuery) -> bool:
+    services = (service for service in query.inventory.services if query.node in query.inventory.candidates(service))
+    return any(service.container and not service.container.uses_host_network for service in services)

@@ -10,6 +10,10 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.provision.firewall.needs import NeededPort
 
 ANYWHERE = IPv4Network("0.0.0.0/0")
+CONTAINERS = IPv4Network("10.88.0.0/16")
+BRIDGE = "podman0"
+BRIDGES = "podman+"
+"""Those of all of Podman's networks. `+` is the wildcard of iptables."""
 MOST_PORTS = 15
 """The limit for one rule. A range counts as two."""
 
@@ -27,6 +31,11 @@ class UfwRule:
     @property
     def allows(self) -> bool:
         return self.action in ("allow", "limit")
+
+    def applies_on(self, interface: str) -> bool:
+        return (
+            interface.startswith(self.interface[:-1]) if self.interface.endswith("+") else self.interface in ("", interface)
+        )
 
     def is_about(self, port: NeededPort) -> bool:
         spans = (span.split(":") for span in self.ports.split(","))
@@ -54,7 +63,7 @@ class Ufw:
     def find_rule(self, port: NeededPort, source: IPv4Network, interface: str) -> UfwRule | None:
         """Return the first rule that applies to all of these senders."""
         rules = self.list_rules(port)
-        return next((rule for rule in rules if source.subnet_of(rule.source) and rule.interface in ("", interface)), None)
+        return next((rule for rule in rules if source.subnet_of(rule.source) and rule.applies_on(interface)), None)
 
     def allows(self, port: NeededPort, source: IPv4Network, interface: str) -> bool:
         rule = self.find_rule(port, source, interface)
@@ -63,12 +72,14 @@ class Ufw:
     def is_left_to_owner(self, port: NeededPort, source: IPv4Network, interface: str) -> bool:
         """Tell whether the owner has closed a port that is not required, or has chosen its clients."""
         rule = self.find_rule(port, source, interface)
-        has_chosen = port.is_for_clients and any(other.ports != "any" for other in self.list_rules(port))
+        has_chosen = port.is_for_clients and any(
+            other.ports != "any" and other.interface != BRIDGES for other in self.list_rules(port)
+        )
         return has_chosen or (rule is not None and not rule.allows)
 
 
 def format_rules(action: str, network: IPv4Network, ports: Sequence[NeededPort]) -> Iterator[str]:
-    """Yield as few commands as possible. `action` is `allow`, `prepend allow` or `allow out`."""
+    """Yield as few commands as possible. `action` is such as `allow`, `prepend allow` or `allow out`."""
     peer = "any" if network == ANYWHERE else str(network)
     ends = f"to {peer}" if action.endswith("out") else f"from {peer} to any"
     for protocol in ("tcp", "udp"):

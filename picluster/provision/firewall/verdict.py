@@ -13,7 +13,7 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.provision.facts import Facts
 from picluster.provision.firewall.needs import NeededPort, Use
 from picluster.provision.firewall.requests import Arrival, FirewallState
-from picluster.provision.firewall.ufw import ANYWHERE, format_rules
+from picluster.provision.firewall.ufw import ANYWHERE, BRIDGE, BRIDGES, CONTAINERS, format_rules
 
 
 @frozen_dataclass
@@ -67,6 +67,8 @@ class Blockage:
     rules: tuple[str, ...] = ()
     """The commands that allow them, if the firewall is ufw."""
     is_outgoing: bool = False
+    is_for_containers: bool = False
+    """Whether the node's own containers are those who cannot reach the ports."""
 
     @property
     def is_serious(self) -> bool:
@@ -76,7 +78,8 @@ class Blockage:
         unique = {(port.numbers, port.protocol): port for port in reversed(self.ports)}
         ports = join_with_and([str(port) for port in sorted(unique.values(), key=lambda port: port.number)])
         way = "outgoing traffic to " * self.is_outgoing
-        return f"the firewall of {self.node}{' (ufw)' * bool(self.rules)} blocks {way}{ports}"
+        callers = " for its own containers" * self.is_for_containers
+        return f"the firewall of {self.node}{' (ufw)' * bool(self.rules)} blocks {way}{ports}{callers}"
 
 
 def find_own_address(inventory: Inventory, node: Node, facts: Facts) -> OwnAddress | None:
@@ -124,8 +127,30 @@ def judge_incoming(target: Target, arrivals: Mapping[str, Sequence[Arrival]]) ->
     if by_rule:
         rules = tuple(rule for (action, network), ports in by_rule.items() for rule in format_rules(action, network, ports))
         yield Blockage(target.name, tuple(dict.fromkeys(port for ports in by_rule.values() for port in ports)), rules)
+    yield from _judge_own_containers(target, [port for ports in by_rule.values() for port in ports])
     if by_others:
         yield Blockage(target.name, tuple(dict.fromkeys(by_others)))
+
+
+def _judge_own_containers(target: Target, offered: Sequence[NeededPort]) -> Iterator[Blockage]:
+    """Containers on other nodes appear as their node. What they reach, they must reach after a failover to this one.
+
+    `offered` are the ports that get a rule for the home. A rule of the owner's that applies to containers stands.
+    """
+    ufw = target.firewall.ufw
+    if ufw is None or ufw.accepts_by_default:
+        return
+    senders = (target.own.home, *map(IPv4Network, target.peers.values()))
+    ports = tuple(
+        port
+        for port in target.ports
+        if port.is_for_containers and ufw.find_rule(port, CONTAINERS, BRIDGE) is None
+        if any((port.number, port.protocol) == (one.number, one.protocol) for one in offered)
+        or any(ufw.allows(port, sender, target.own.interface) for sender in senders)
+    )
+    if ports:
+        rules = tuple(format_rules(f"allow in on {BRIDGES}", ANYWHERE, ports))
+        yield Blockage(target.name, ports, rules, is_for_containers=True)
 
 
 def judge_outgoing(sender: Target, refused: Sequence[tuple[str, NeededPort]]) -> Iterator[Blockage]:

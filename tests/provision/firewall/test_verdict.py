@@ -110,6 +110,40 @@ def test_which_rules_are_offered(port, rules, has_passed, offered):
     assert [blockage.rules for blockage in judge_incoming(target, {"pi1": arrivals})] == offered
 
 
+WIKI = '[services.wiki]\nimage = "docker.io/library/wiki:1"\naddress = "web"\n'
+FOR_HOME = rule("allow", "udp", "53", str(HOME))
+FOR_CONTAINERS = rule("allow", "udp", "53", end="in_podman+")
+ALLOW_CONTAINERS = "ufw allow in on podman+ proto udp from any to any port 53 comment picluster"
+
+
+@pytest.mark.parametrize(
+    ("more", "rules", "offered"),
+    [
+        (WIKI, [], [ALLOW_DNS, ALLOW_CONTAINERS]),
+        (WIKI, [FOR_HOME], [ALLOW_CONTAINERS]),  # an earlier release offered only that
+        (WIKI, [rule("allow", "udp", "53", "192.168.1.22")], [ALLOW_CONTAINERS]),  # the containers of pi2 get in
+        (WIKI, [FOR_CONTAINERS], [ALLOW_DNS]),
+        (WIKI, [FOR_HOME, FOR_CONTAINERS], []),
+        (WIKI, [FOR_HOME, rule("allow", "any", "any", "10.88.0.0/16", "in_podman0")], []),
+        (WIKI, [FOR_HOME, rule("deny", "any", "53", end="in_podman+")], []),
+        (WIKI, [rule("allow", "udp", "53")], []),
+        (WIKI, [rule("allow", "udp", "53", "192.168.1.5")], []),
+        (WIKI, [rule("deny", "any", "53")], []),
+        (f'{WIKI}network = "host"', [], [ALLOW_DNS]),
+        ("", [], [ALLOW_DNS]),
+    ],
+)
+def test_a_nodes_own_containers_reach_what_those_of_other_nodes_reach(more, rules, offered):
+    inventory = load(INVENTORY + more, "home.toml")
+    needed = list_needed_ports(PortQuery(Path("/nowhere/home.toml"), inventory, inventory.node("pi1")))
+    ports = tuple(port for port in needed if port.number == 53)
+    firewall = FirewallState(filters=True, ufw=Ufw(tuple(rules)))
+    target = Target("pi1", OwnAddress("192.168.1.21", "eth0", HOME), firewall, ports, {"pi2": "192.168.1.22"})
+    blockages = list(judge_incoming(target, {}))
+    assert [rule for blockage in blockages for rule in blockage.rules] == offered
+    assert ["for its own containers" in one.describe() for one in blockages] == [one == ALLOW_CONTAINERS for one in offered]
+
+
 def test_a_rule_has_no_more_ports_than_ufw_accepts():
     ports = [NeededPort(number, "tcp", "", Use.CLIENTS) for number in range(1, 15)]
     first, second = format_rules("allow", HOME, [*ports, NeededPort(99, "tcp", "", Use.PEERS, first=90)])
