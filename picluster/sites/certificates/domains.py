@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-PRIVATE_DOMAINS = ("home.arpa", "home", "lan", "internal", "intranet", "private", "corp")
-"""The domains from RFC 8375, and from RFC 6762, appendix G. Names in .local are resolved by mDNS, and no site has one."""
+from picluster.core import home_network
+
+PRIVATE_DOMAINS = home_network.PRIVATE_DOMAINS
+"""Names in .local are resolved by mDNS, and no site has one."""
 
 
 def private_domain_of(site: str) -> str | None:

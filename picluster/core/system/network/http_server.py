@@ -4,7 +4,7 @@ It answers GET and HEAD, one request per connection. That suits a floating addre
 the present holder, while an old connection would first have to time out.
 
 It listens on every address of this machine, since floating ones come and go, and closes connections to addresses that it
-does not serve.
+does not serve. Requests that do not come from the home are refused (`home_clients`).
 
 It does without asyncio, which would be the largest library in the companion.
 """
@@ -12,6 +12,7 @@ It does without asyncio, which would be the largest library in the companion.
 from __future__ import annotations
 
 import errno
+import re
 import selectors
 import socket
 import struct
@@ -29,6 +30,7 @@ from urllib.parse import urlsplit
 from wsgiref.handlers import format_date_time
 
 from picluster.core.model.http_page import Page
+from picluster.core.system.network.home_clients import HomeClients
 from picluster.errors import KernelError
 
 LARGEST_REQUEST = 8_192
@@ -43,6 +45,10 @@ CLIENT_PREFIX_BITS = 64
 """The bits of an IPv6 address that all addresses of one client have in common."""
 OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 PAUSE_S = 0.1
+HOST_HEADER = re.compile(rb"\nhost:([^\r\n]*)", re.IGNORECASE)
+AT_HOME = HomeClients()
+FOREIGN_CLIENT = "This page answers only the home's network. To admit another, add it to http.clients in the inventory.\n"
+FOREIGN_NAME = "This page does not answer under this name. Use an address, or add it to http.names in the inventory.\n"
 
 Listener = socket.socket
 Answer = Callable[[str], Page]
@@ -64,6 +70,7 @@ def listen(port: int, host: str = "") -> Listener:
 @dataclass(eq=False, slots=True)
 class _Connection:
     client: str
+    address: str
     channel: socket.socket
     end_s: float
     """When it is closed in any case, by `time.monotonic`."""
@@ -83,11 +90,13 @@ class PageServer:
         answer: Answer,
         serves: Callable[[str], bool] = lambda _: True,
         longest_s: float = LONGEST_S,
+        clients: HomeClients = AT_HOME,
     ) -> None:
         """`serves` decides at which local addresses it answers; `longest_s` limits a connection's time."""
         self._listener = listener
         self._answer = answer
         self._serves = serves
+        self._clients = clients
         self._longest_s = longest_s
         self._connections: list[_Connection] = []
         """The open connections, the oldest first."""
@@ -151,7 +160,7 @@ class PageServer:
             if error.errno in OUT_OF_RESOURCES:
                 time.sleep(PAUSE_S)  # the listener stays readable
             return
-        connection = _Connection(_identify_client(peer[0]), channel, time.monotonic() + self._longest_s)
+        connection = _Connection(_identify_client(peer[0]), peer[0], channel, time.monotonic() + self._longest_s)
         with suppress(OSError):
             channel.setblocking(False)
             if self._serves(channel.getsockname()[0]) and self._make_room(connection.client):
@@ -258,10 +267,18 @@ class PageServer:
         try:
             if connection.channel.fileno() >= 0:
                 method, target = _parse_request_line(head)
-                answer = _encode_response(self._choose_page(method, target, len(head)), with_text=method != "HEAD")
+                page = self._refuse_stranger(connection.address, head) or self._choose_page(method, target, len(head))
+                answer = _encode_response(page, with_text=method != "HEAD")
         finally:
             self._answers.put((connection, answer))
             self._wake_up()
+
+    def _refuse_stranger(self, address: str, head: bytes) -> Page | None:
+        """A request without a host passes: the checks of load balancers name none, and browsers always do."""
+        if not self._clients.admits(address):
+            return Page(FOREIGN_CLIENT, status=HTTPStatus.FORBIDDEN)
+        hosts = (host.decode("latin-1").strip() for host in HOST_HEADER.findall(head))
+        return None if all(map(self._clients.knows, hosts)) else Page(FOREIGN_NAME, status=HTTPStatus.FORBIDDEN)
 
     def _choose_page(self, method: str, target: str, length: int) -> Page:
         """Return the page for the path `target`, or an error page if the request is too long, malformed, or neither GET nor
@@ -280,14 +297,18 @@ class PageServer:
 
 @contextmanager
 def serve_in_background(
-    listener: Listener, answer: Answer, serves: Callable[[str], bool] = lambda _: True, longest_s: float = LONGEST_S
+    listener: Listener,
+    answer: Answer,
+    serves: Callable[[str], bool] = lambda _: True,
+    longest_s: float = LONGEST_S,
+    clients: HomeClients = AT_HOME,
 ) -> Iterator[PageServer]:
     """Serve HTTP in a separate thread within the block, and close the listener afterwards.
 
     `answer` gives the page for a path. `serves` tells whether a connection to a local address is accepted. A connection is
     closed after `longest_s`.
     """
-    server = PageServer(listener, answer, serves, longest_s)
+    server = PageServer(listener, answer, serves, longest_s, clients)
     thread = Thread(target=server.run, name="pages", daemon=True)
     thread.start()
     try:

@@ -35,6 +35,7 @@ def threads(place: NodeSettings, watch: AgentClient) -> Iterator[CompanionPart]:
 
 def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
     """Answer HTTP requests, and keep the move counters in step with the other nodes, until the companion ends."""
+    from picluster.core.system.network.home_clients import HomeClients  # noqa: PLC0415
     from picluster.core.system.network.http_server import listen, serve_in_background  # noqa: PLC0415  only nodes that serve pages need it
     from picluster.monitoring.web.routes import Routes  # noqa: PLC0415
     from picluster.monitoring.web.worker.move_counts import CounterSync  # noqa: PLC0415
@@ -43,7 +44,10 @@ def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
     routes = Routes(place.node.name, watch.get_snapshot, time.monotonic)
     counter_sync = CounterSync(place.node.name, place.inventory, http, fetch_counters)
     listener = listen(http.port or place.node.port, host)
-    with serve_in_background(listener, routes.page, partial(is_served_at, networks=http.networks)) as server:
+    clients = HomeClients((*http.clients, *filter(None, [place.inventory.subnet])), http.names)
+    with serve_in_background(
+        listener, routes.page, partial(is_served_at, networks=http.networks), clients=clients
+    ) as server:
         while not watch.ended:
             server.run_between_answers(routes.update_counters)
             counter_sync.fetch_if_due(
