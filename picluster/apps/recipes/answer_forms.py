@@ -38,6 +38,7 @@ FORMS: Mapping[str, Callable[[str, bytes], str]] = {
     "host": lambda answer, _: f"[{answer}]" if ":" in answer else answer,
     "version": lambda answer, _: "6" if ":" in answer else "4",
     "mosquitto": hash_mosquitto_password,
+    "token": lambda answer, _: base64.b32encode(hashlib.sha256(answer.encode()).digest()[:15]).decode().lower(),
     "wireguard": lambda answer, _: base64.b64encode(hashlib.sha256(answer.encode()).digest()).decode(),
 }
 """The functions that turn an answer and a salt into text, by the form's name. `list` gives a list of TOML, and `quoted` a

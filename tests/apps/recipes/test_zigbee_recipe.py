@@ -1,5 +1,7 @@
 """Zigbee2MQTT ends at once unless it is told the type of a stick that is named by id."""
 
+import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -82,6 +84,25 @@ def test_renewal_gives_the_keys_of_0_9_0_a_replica_and_begins_with_their_pi(tmp_
     assert (volume.nodes[0], len(volume.nodes), volume.copy_s) == (node, 2, 60)
     assert "is unchanged" not in capsys.readouterr().out
     assert (renew(home), "nothing to renew" in capsys.readouterr().out) == (volume, True)
+
+
+def read_token(home):
+    """Follows the reference as Zigbee2MQTT does: a file in its data folder, and a key there."""
+    service = next(one for one in read_inventory(home).services if one.name == "zigbee2mqtt")
+    file, key = dict(service.container.environment)["ZIGBEE2MQTT_CONFIG_FRONTEND_AUTH_TOKEN"][1:].split()
+    secret = tomllib.loads(home.read_text())["services"]["zigbee2mqtt"]["secrets"][f"/app/data/{file}"]
+    return re.fullmatch(f"{key}: '([a-z2-7]{{24}})'\n", (home.with_suffix(".secrets") / secret).read_text())[1]
+
+
+def test_each_page_gets_a_token_of_its_own_which_a_renewal_adds_and_keeps(tmp_path, capsys):
+    assert add(new := tmp_path / "new.toml", f"stick={STICK}") == 0
+    (tmp_path / "old").mkdir()
+    add_as_0_9_0(old := tmp_path / "old/home.toml", "pi1")
+    renew(old)
+    tokens = read_token(new), read_token(old)
+    renew(old)
+    assert tokens[0] != tokens[1] == read_token(old)
+    assert not any(token in text for text in (*capsys.readouterr(), new.read_text(), old.read_text()) for token in tokens)
 
 
 @pytest.mark.parametrize(("key", "words"), [('path = "/mnt/disk/zigbee"', []), ("", ["--set=nodes=pi2"])])
