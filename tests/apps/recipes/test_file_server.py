@@ -14,6 +14,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from itertools import chain, repeat
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -199,6 +200,18 @@ def test_nobody_else_gets_in(lan):
 def test_the_password_is_in_no_file_of_the_folder_and_in_no_log(place, password):
     found = [file for file in place.rglob("*") if file.is_file() and password.encode() in file.read_bytes()]
     assert {file.relative_to(place) for file in found} == {Path("home.secrets/file-server-password"), Path("etc/password")}
+
+
+@pytest.mark.parametrize("endpoint", [f"{NODE}:7654", f"[{NODE_BY_IPV6}]:7654", ""])
+def test_a_floating_address_of_a_node_is_no_client(place, endpoint):
+    """VPN devices come from one. An earlier release has saved it among those of a node, which may be silent now."""
+    vpn = "192.0.2.51"
+    neighbours = [{"dst": address, "lladdr": "dc:a6:32:00:00:02"} for address in (NODE, NODE_BY_IPV6, vpn)]
+    program = {}
+    exec((place / "etc/serve.py").read_text().replace("\nmain()\n", "\n"), program)
+    program["snapshot"] = lambda: {"nodes": [{"name": "pi2", "endpoint": endpoint}], "addresses": [{"address": vpn}]}
+    program["subprocess"] = SimpleNamespace(check_output=lambda _: json.dumps(neighbours))
+    assert program["known"]({"pi2": [NODE, vpn]}) == {"pi2": [NODE]}
 
 
 def test_systemd_accepts_the_units(place):
