@@ -24,6 +24,7 @@ from typing import TypeVar
 FEATURES: tuple[str, ...] = (
     "picluster.services",
     "picluster.apps",
+    "picluster.apps.recipes",
     "picluster.volumes",
     "picluster.power",
     "picluster.lights",

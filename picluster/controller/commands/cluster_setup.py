@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.controller.commands.up_run import UpRound, UpRun, UpSettings
+from picluster.controller.plan.recipe_ports import refuse_sites_without_login
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.wait_for_nodes import (
     NodeArrivals,
@@ -46,6 +47,8 @@ def set_up_cluster(
     nodes = select_nodes(inventory, settings.limit)
     for name in settings.names:
         require_services(inventory, name, path)
+    if not settings.names:
+        refuse_sites_without_login(inventory)
     awaited = {} if settings.wait_s is None else mark_all_as_missing(nodes)
     with (
         nullcontext() if settings.dry_run else lock_cluster(path, "up"),
