@@ -208,7 +208,7 @@ def test_a_floating_address_of_a_node_is_no_client(place, endpoint):
     vpn = "192.0.2.51"
     neighbours = [{"dst": address, "lladdr": "dc:a6:32:00:00:02"} for address in (NODE, NODE_BY_IPV6, vpn)]
     program = {}
-    exec((place / "etc/serve.py").read_text().replace("\nmain()\n", "\n"), program)
+    exec((place / "etc/serve.py").read_text().replace("\nmain()\n", "\n"), program)  # noqa: S102
     program["snapshot"] = lambda: {"nodes": [{"name": "pi2", "endpoint": endpoint}], "addresses": [{"address": vpn}]}
     program["subprocess"] = SimpleNamespace(check_output=lambda _: json.dumps(neighbours))
     assert program["known"]({"pi2": [NODE, vpn]}) == {"pi2": [NODE]}

@@ -95,7 +95,8 @@ def read_token(home):
 
 
 def test_each_page_gets_a_token_of_its_own_which_a_renewal_adds_and_keeps(tmp_path, capsys):
-    assert add(new := tmp_path / "new.toml", f"stick={STICK}") == 0
+    new = tmp_path / "new.toml"
+    assert add(new, f"stick={STICK}") == 0
     (tmp_path / "old").mkdir()
     add_as_0_9_0(old := tmp_path / "old/home.toml", "pi1")
     renew(old)

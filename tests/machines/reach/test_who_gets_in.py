@@ -32,7 +32,18 @@ PAGE = Path(__file__).parents[3] / "docs/concepts/security.md"
 COLUMNS = ("LAN", "container", "VPN", "foreign")
 CLOSED, LOGIN, OPEN = LEVELS = ("closed", "login", "open")
 OTHER, GUARDED_SITE, GUARDED_PORT = "any other port", "a site with `users`", "the app's port behind that site"
-NOT_INSTALLED = {"TCP 8053", "TCP 8054", "TCP 7658", "TCP 7657", "UDP 7657", "TCP 7754 to 8153", "UDP 7650", "TCP 7652"}
+NOT_PROBED = {
+    "UDP 7653",
+    "TCP 8053",
+    "TCP 8054",
+    "TCP 7658",
+    "TCP 7657",
+    "UDP 7657",
+    "TCP 7754 to 8153",
+    "UDP 7650",
+    "TCP 7652",
+}
+"""Their features are not installed, or no program listens outside the loopback."""
 FOLDER, NOTES, SITE = "10.77.0.74", "10.77.0.79", "notes.home"
 TWO = "nodes=pi1,pi2"
 RECIPES = {
@@ -202,7 +213,7 @@ def list_callers(stage, outside):
 
 
 def list_differences(stage, outside):
-    """A port counts as what it is at its most open address. An answer that is too closed is asked for again: it may be late."""
+    """A port counts as what it is at its most open address. A missing answer is asked for again: it may be late."""
     table, callers = read_table(), list_callers(stage, outside)
     controls = [(network, "TCP 80", (WEB, 80)) for network in callers.values()]
     controls += [(find_network(stage.pi(name)), "TCP 2049", (FOLDER, 2049)) for name in stage.world.powered]
@@ -219,7 +230,7 @@ def list_differences(stage, outside):
             found[port, caller] = max(found[port, caller], answer, key=LEVELS.index)
         cells = [cell for cell in cells if LEVELS.index(found[cell]) < LEVELS.index(expected[cell])]
     differences = [f"{cell} is {found[cell]}, not {answer}" for cell, answer in expected.items() if found[cell] != answer]
-    return differences + [f"nothing listens at {port}" for port in table.keys() - places.keys() - NOT_INSTALLED - {OTHER}]
+    return differences + [f"nothing listens at {port}" for port in table.keys() - places.keys() - NOT_PROBED - {OTHER}]
 
 
 # ── the home ────────────────────────────────────────────────────────────────────────────────────────────────────────────
