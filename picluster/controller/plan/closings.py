@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from picluster.agent.install.closings import Closing
+from picluster.controller.plan.recipe_ports import list_recipe_closings
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.services import Service
 from picluster.inventory.toml.editor import format_toml_key
@@ -20,6 +21,7 @@ def list_closings(inventory: Inventory, node: Node) -> Iterator[Closing]:
     if node.role is Role.MEMBER:
         yield from _list_site_closings(inventory)
         yield from _list_address_closings(inventory)
+        yield from list_recipe_closings(inventory)
 
 
 def _list_site_closings(inventory: Inventory) -> Iterator[Closing]:

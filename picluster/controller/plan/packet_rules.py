@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from picluster.controller.plan.recipe_ports import list_recipe_rules
 from picluster.core.model.inventory import Inventory
 from picluster.provision.node_context import NodeContext, list_planned_services
 from picluster.services.firewall.address_owners import list_owner_rules
@@ -25,6 +26,7 @@ def derive_packet_rules(context: NodeContext) -> str:
         *list_container_rules(services),
         *list_owner_rules(inventory, services),
         *list_restriction_rules(inventory, context.node, services, list_restrictions(inventory), _find_tunnel(inventory)),
+        *list_recipe_rules(inventory, context.node, services),
         *list_link_rules(inventory, services),
         *list_old_address_rules(inventory, context.node),
         *(list_reverse_proxy_rules(inventory, context.node) if runs_reverse_proxy(context) else ()),

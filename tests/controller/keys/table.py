@@ -246,6 +246,7 @@ ROWS = (
     *rows("system", 'system.wifi_country = "DE"', wifi=('{ ssid = "one" }', '{ ssid = "two" }')),
     *rows("system.wifi", WIFI, ssid=('"one"', '"two"'), secret=('"one"', '"two"'), hidden=FLAG),
     *rows("http", "", enabled=("false", "true"), port=("8000", "8001"), networks=('["192.168.1.0/24"]', '["10.0.0.0/8"]')),
+    *rows("http", "", clients=('["192.0.2.0/24"]', '["::/0"]'), names=('["one.example"]', '["two.example"]')),
     *rows(
         "services.wiki",
         UNIT,
@@ -270,6 +271,7 @@ ROWS = (
         local_domain=('"lan"', '"home"'),
     ),
     *rows("services.dhcp", DHCP, dhcp_range=('"192.168.1.100-192.168.1.150"', '"192.168.1.100-192.168.1.160"')),
+    *rows("services.dhcp", DHCP, open_port=FLAG),
     *rows(
         "services.box",
         CONTAINER,
