@@ -18,6 +18,7 @@ from picluster.sites.acme import section, settings
 from picluster.sites.backends import agent_port
 from picluster.sites.certificates.page import SERVED
 from picluster.sites.settings import HTTP_PORTS
+from tests.machines.reach.test_who_gets_in import read_table
 from tests.provision.example_nodes import INVENTORY
 
 ROOT = Path(__file__).parents[1]
@@ -43,10 +44,16 @@ def test_every_port_is_listed():
     own |= {agent_port(inventory.nodes[0]), haproxy.NAMES_PORT}
     own.add(links.TUNNEL_PORT)
     own |= {DECOY_PORT, TUNNEL_PORT}
-    assert {int(port) for port in re.findall(r"(?m)^\| (?:TCP|UDP) (76\d\d) \|", part("Ports"))} == own
+    own_part = part("Ports").partition("### Recipes")[0]
+    assert {int(port) for port in re.findall(r"(?m)^\| (?:TCP|UDP) (76\d\d) \|", own_part)} == own
     of_recipes = re.findall(r'"(\d+)', " ".join(re.findall(r"(?m)^ports = (\[.*?\])", RECIPES)))
     assert len(of_recipes) > 5
     assert {*of_recipes, *map(str, HTTP_PORTS)} <= set(re.findall(r"\d+", part("Ports")))
+
+
+def test_each_port_of_a_recipe_has_a_row_that_says_who_gets_in():
+    ports = re.findall(r'"(\d+)(/udp)?"', " ".join(re.findall(r"(?m)^ports = (\[.*?\])", RECIPES)))
+    assert {f"{'UDP' if is_udp else 'TCP'} {number}" for number, is_udp in ports} <= read_table().keys()
 
 
 def secrets_of_the_code():
