@@ -84,18 +84,18 @@ ANSWER_S = 2.0
 # ── clients without credentials; each raises OSError without an answer ──────────────────────────────────────────────────
 
 
-def exchange(place, request, *, is_tls=False):
+def exchange(place, request, name=None):
     with socket.create_connection(place, ANSWER_S) as plain:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        with context.wrap_socket(plain, server_hostname=SITE) if is_tls else plain as link:
+        with context.wrap_socket(plain, server_hostname=name) if place[1] == 443 else plain as link:
             link.sendall(request)
             return link.recv(4096)
 
 
 def ask_http(place, path="/", host=None):
     request = f"GET {path} HTTP/1.0\r\nHost: {host or place[0]}\r\n\r\n".encode()
-    answer = exchange(place, request, is_tls=place[1] == 443)
+    answer = exchange(place, request, host)
     if re.search(rb"(?i)\nlocation: https://", answer):
         return ask_http((place[0], 443), path, host)
     return {b"200": OPEN, b"401": LOGIN}.get(answer[9:12], CLOSED)
@@ -212,13 +212,23 @@ def list_callers(stage, outside):
     return callers
 
 
+def note_failure(wait, *arguments):
+    """So one run shows all that is wrong."""
+    try:
+        wait(*arguments)
+    except AssertionError as error:
+        return [str(error)]
+    return []
+
+
 def list_differences(stage, outside):
     """A port counts as what it is at its most open address. A missing answer is asked for again: it may be late."""
     table, callers = read_table(), list_callers(stage, outside)
     controls = [(network, "TCP 80", (WEB, 80)) for network in callers.values()]
     controls += [(find_network(stage.pi(name)), "TCP 2049", (FOLDER, 2049)) for name in stage.world.powered]
     controls += [(find_network(stage.pi("pi3")), GUARDED_PORT, (NOTES, 8000))]
-    stage.until(lambda: set(ask_all(controls)) == {OPEN}, "all callers are connected, and the Pis get in", 90.0)
+    unmet = note_failure(stage.until, lambda: set(ask_all(controls)) == {OPEN}, "callers and Pis get in", 60.0)
+    unmet += [f"{one} is not open" for one, answer in zip(controls, ask_all(controls), strict=True) if answer != OPEN]
     places = list_places(stage)
     expected = {(port, caller): table.get(port, table[OTHER])[caller.split()[0]] for port in places for caller in callers}
     found = dict.fromkeys(expected, CLOSED)
@@ -230,7 +240,9 @@ def list_differences(stage, outside):
             found[port, caller] = max(found[port, caller], answer, key=LEVELS.index)
         cells = [cell for cell in cells if LEVELS.index(found[cell]) < LEVELS.index(expected[cell])]
     differences = [f"{cell} is {found[cell]}, not {answer}" for cell, answer in expected.items() if found[cell] != answer]
-    return differences + [f"nothing listens at {port}" for port in table.keys() - places.keys() - NOT_PROBED - {OTHER}]
+    return (
+        unmet + differences + [f"nothing listens at {port}" for port in table.keys() - places.keys() - NOT_PROBED - {OTHER}]
+    )
 
 
 # ── the home ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -243,7 +255,7 @@ def describe_home(stage):
     inventory = stage.desk / "home.toml"
     text = re.sub(r'(?m)^image = ".*/([\w-]+):.*"$', rf'image = "127.0.0.1:{PORT}/\1:1"', inventory.read_text())
     text = re.sub(r'(?m)^check = \{ http = "http://localhost:(8080|8123)/.*$', r"check = { tcp = \1 }", text)
-    inventory.write_text(text.replace('keep = "60 s"', 'size_mb = 200\nkeep = "60 s"') + APPS)
+    inventory.write_text(text.replace('keep = "60 s"', 'size_mb = 150\nkeep = "60 s"') + APPS)
     (stage.desk / "notes.yml").write_text(
         f"services: {{notes: {{image: '127.0.0.1:{PORT}/notes:1', ports: ['8000:8000']}}}}"
     )
@@ -281,22 +293,21 @@ def test_every_port_answers_as_the_manual_says_before_and_after_a_failover(stage
     for name in stage.names:
         stage.pi(name).run("sh", "-ec", f"mkdir -p /run/udev; ip route replace default via {ROUTER}")
     with serving(registry, stage.world.controller):
-        print(stage.picluster("up", "--yes", "--no-rehearsal", most_s=600.0, code=None).screen[-3000:], flush=True)
-        stage.picluster("vpn", "add", "phone", "--yes", "--to", "phone.conf", most_s=120.0)
+        up = stage.picluster("up", "--yes", "--no-rehearsal", most_s=600.0, code=None)
+        assert up.code < 2, up.screen
+        stage.picluster("vpn", "add", "phone", "--yes", "--to", "phone.conf", most_s=120.0, code=None)
     outside = {}
     for name, network in (("LAN", stage.world.controller), ("VPN", phone), ("foreign", foreign)):
         with network.enter():
             outside[name] = f"/proc/self/fd/{os.open('/proc/thread-self/ns/net', os.O_RDONLY)}"
     with tunnel(phone, stage.desk / "phone.conf"):
-        cluster = stage.settled(*(name for name, answers in RECIPES.items() if TWO in answers), most_s=150.0)
-        began = time.monotonic()
-        differences = {"before": list_differences(stage, outside)}
-        print(differences, time.monotonic() - began, flush=True)
-        stage.world.cut(cluster.find_address("file-server").holder)
-        stage.until(partial(runs_all, stage), "the others have taken over", 150.0)
-        differences["after"] = list_differences(stage, outside)
-        print(differences, time.monotonic() - began, flush=True)
-    assert differences == {"before": [], "after": []}
+        before = note_failure(stage.settled, *(name for name, answers in RECIPES.items() if TWO in answers))
+        before += list_differences(stage, outside)
+        print("before the failover:", before, flush=True)
+        stage.world.cut(next(name for name in stage.names if f"{FOLDER}/" in stage.pi(name).run("ip", "address")))
+        after = note_failure(stage.until, partial(runs_all, stage), "the others have taken over", 120.0)
+        after += list_differences(stage, outside)
+    assert (before, after, up.code) == ([], [], 0), "\n".join((up.screen[-3000:], "before:", *before, "after:", *after))
 
 
 def runs_all(stage):
