@@ -110,6 +110,7 @@ COVERED = {
     "reach/test_undone_port": "services/witness services/updates",
     "reach/test_who_reaches_what": "runtime services/links apps/compose sites",
     "reach/test_site_outage": "sites notifications",
+    "reach/test_who_gets_in": "apps/recipes services/firewall monitoring/web sites",
     "reach/test_witness": "services/witness sites",
     "screens/test_ten_apps": "core/console core/texts controller/plan monitoring/doctor",
     "services/test_arm_kernel": "volumes/system failover/system",

@@ -72,6 +72,7 @@ CLOSED = "port 8000 of notes is now open only to the Pis and to linked apps. To 
 def test_an_upgrade_or_an_edit_names_each_port_and_login_that_it_closes(before, after, beginnings):
     inventory = load(after, "home.toml")
     notices, _ = apply(make_facts(before), *list_closings(inventory, inventory.nodes[0]))
+    beginnings = [*beginnings, "the status page now answers only private and on-link clients"]
     assert len(notices) == len(beginnings), notices
     assert all(notice.startswith(f"  pi1: {beginning}") for notice, beginning in zip(notices, beginnings, strict=True)), (
         notices
