@@ -58,7 +58,8 @@ def _list_closed_ports(inventory: Inventory) -> Iterator[tuple[ClosedPort, Servi
     """A page behind a site is left out: the site's access rule protects it, and the proxy has to get in."""
     closed = inventory.setting(ClosedPorts)
     services = {service.name: service for service in inventory.services}
-    for port in closed.ports if closed else ():
+    # The first question to a node is made from the inventory without its services.
+    for port in (port for port in (closed.ports if closed else ()) if port.service in services):
         floating = inventory.configuration.find_address(services[port.service].address or "")
         if not (port.audience is Audience.OWN_NODE and _list_sites(inventory, port)):
             yield port, services[port.service], floating.address if floating else None
