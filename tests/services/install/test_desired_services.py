@@ -94,7 +94,8 @@ def done(facts: Facts, *services: str) -> Facts:
 
 
 def of_services(found: NodePlan) -> list[str]:
-    return [change.what for change in found.changes if change.part == "services"]
+    """Each member has the list of restrictions, since it has a status page."""
+    return [change.what for change in found.changes if change.part == "services" and change.what != "list of restrictions"]
 
 
 def settled(facts: Facts) -> Facts:
