@@ -84,8 +84,6 @@ OTHERS = {
     "volumes/daemon/scheduler": {"threading", "time"},
     "volumes/daemon/entry": {"pathlib", "select", "sys", "threading", "time"},
     "sites/acme/daemon/entry": {"os", "pathlib", "sys", "time"},
-    "__init__": {"sys"},
-    "old_names": {"sys"},
 }
 """The same by path. Whatever is in neither table is pure."""
 CHOOSE_SYSTEM = {

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.cli.docs import FORMER_NAMES, find_manual_pages
+from picluster.cli.docs import find_manual_pages
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted((*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")))
@@ -46,12 +46,6 @@ def test_messages_name_headings_that_are_there():
     assert named
     for name, heading in named:
         assert heading.lower().replace(" ", "-") in headings(find_manual_pages()[name]), f"{name}.md has no {heading}"
-
-
-def test_a_former_name_leads_to_a_page_and_hides_none():
-    pages = set(find_manual_pages())
-    assert set(FORMER_NAMES.values()) <= pages
-    assert not pages & set(FORMER_NAMES)
 
 
 def test_the_source_names_pages_that_are_there():

@@ -6,17 +6,24 @@ import gc
 import re
 from collections.abc import Sequence
 from importlib import import_module
-from itertools import takewhile
 from typing import Any
 
 from picluster.cli.verbs import module_of
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.options import Options, list_declarations
-from picluster.core.console.parser import extract_options, parse_options
+from picluster.core.console.parser import parse_options
 from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 
 PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
+IGNORED_OPTIONS = {
+    **{f"services {name}": ("--host=", "--key-file=", "--wait=", "--json") for name in ("start", "stop", "restart")},
+    "vpn": ("--to=", "-y --yes"),
+    "vpn remove": ("--to=",),
+    "certificates": ("--to=",),
+    "key": ("-i --inventory=", "-y --yes"),
+}
+"""Options that these commands accept with a warning, since their help in 0.9.0 lists them."""
 
 
 def load_verb(verb: str) -> tuple[Command[Any] | CommandGroup, str]:
@@ -49,38 +56,32 @@ def parse_line(verb: str, line: Sequence[str]) -> tuple[Command[Any], Options]:
 def _parse_subcommand(verb: str, group: CommandGroup, description: str, line: list[str]) -> tuple[Command[Any], Options]:
     """Find the subcommand that the line names, and return its command with the parsed options.
 
-    The spellings and shared options of earlier releases are accepted too. `verb` is the word after `picluster`, and `line`
-    what follows it. `description` is the verb's help text, which a named subcommand replaces by its own.
+    `verb` is the word after `picluster`, and `line` what follows it. `description` is the verb's help text, which a named
+    subcommand replaces by its own.
     """
-    from picluster.cli import released_options  # noqa: PLC0415  the agent has to start quickly
-
-    if line and line[0] in group.subcommands:
-        line = [line[0], *group.subcommands[line[0]].load().respell(line[1:])]
-    before_dashes = list(takewhile("--".__ne__, line))
-    shared, rest = extract_options(released_options.SHARED_OPTIONS.get(verb, ()), before_dashes, f"picluster {verb}")
-    rest += line[len(before_dashes) :]
-    subcommand = _find_subcommand(verb, group, description, rest)
+    subcommand = _find_subcommand(verb, group, description, line)
     if subcommand.name:
-        rest.remove(subcommand.name)
+        line.remove(subcommand.name)
         description = f"{subcommand.summary[0].upper()}{subcommand.summary[1:]}.\n\n{subcommand.details}"
-    description = description.rstrip() + released_options.describe_former_options(verb, subcommand.name)
     command = subcommand.load()
-    line = released_options.adapt_line(verb, subcommand.name, command.options, shared, rest)
-    program = f"picluster {verb} {subcommand.name}".rstrip()
-    return command, parse_options(command.options, line, program, replace_page_paths(description))
+    name = f"{verb} {subcommand.name}".rstrip()
+    description = replace_page_paths(description.rstrip())
+    ignored = IGNORED_OPTIONS.get(name, ())
+    return command, parse_options(command.options, command.respell(line), f"picluster {name}", description, ignored)
 
 
 def _find_subcommand(verb: str, group: CommandGroup, description: str, line: Sequence[str]) -> Subcommand:
     """Return the subcommand that the first positional argument names, or else the verb's default subcommand.
 
     If neither applies, print the help if it was asked for, or raise PiclusterError. `description` is the text of that help.
-    The default applies only if it takes positional arguments.
+    A line that begins with an unknown word goes to the default only if that takes positional arguments.
     """
     name = next((word for word in line if not word.startswith("-")), "")
     if name in group.subcommands:
         return group.subcommands[name]
     default = group.subcommands.get("")
-    if default and any(not declaration.names for declaration in list_declarations(default.load().options).values()):
+    is_word_first = bool(line) and line[0] == name
+    if default and (not is_word_first or any(not one.names for one in list_declarations(default.load().options).values())):
         return default
     names = ", ".join(filter(None, group.subcommands))
     if name and not {"-h", "--help"} & set(line):

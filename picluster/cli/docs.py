@@ -30,42 +30,6 @@ SECTIONS = {
 """The folders of docs/ and their headings, in reading order."""
 TOP_LEVEL_PAGES = {"start": "hardware.md", "project": "CHANGELOG.md"}
 """The pages outside docs/, by the folder under whose heading they are listed."""
-FORMER_NAMES = {
-    "agent": "provisioning",
-    "backup-rules": "backup",
-    "card-format": "cards",
-    "comparison": "overview",
-    "containers": "services",
-    "damaged-card": "card-problems",
-    "drill": "takeovers",
-    "edit-rules": "edits",
-    "fetching": "cards",
-    "first-evening": "first-cluster",
-    "flashing": "cards",
-    "full-card": "card-problems",
-    "how-it-works": "overview",
-    "images": "cards",
-    "kernel-lease": "failover",
-    "life": "nodes",
-    "monitoring": "dashboard",
-    "node-rules": "nodes",
-    "notification-rules": "notifications",
-    "ordinary-days": "data-safety",
-    "pi-as-controller": "install",
-    "public-certificates": "certificates",
-    "service": "provisioning",
-    "service-rules": "services",
-    "site-rules": "sites",
-    "slurm": "batch-jobs",
-    "software": "provisioning",
-    "spread": "batch-jobs",
-    "system-updates": "nodes",
-    "update-rules": "updates",
-    "verbs": "commands",
-    "vitals": "doctor",
-    "volume-space": "volumes",
-}
-"""Pages of earlier releases, which files on nodes and older messages still name."""
 
 
 class DocsOptions(Options):
@@ -86,7 +50,6 @@ def run(options: DocsOptions) -> int:
         print(format_contents())
         return 0
     name = Path(options.page.partition("#")[0]).name.removesuffix(".md").lower()
-    name = FORMER_NAMES.get(name, name)
     if name not in page_paths:
         raise PiclusterError(f"there is no page {options.page}. {suggest_option(name, list(page_paths))}")
     show(page_paths[name].read_text(encoding="utf-8"))

@@ -8,7 +8,7 @@ from dataclasses import FrozenInstanceError
 
 import pytest
 
-from picluster.cli.command_line import parse_line
+from picluster.cli.command_line import IGNORED_OPTIONS, parse_line
 from picluster.cli.main import main
 from tests.cli.declared import COMMANDS, spellings_of
 
@@ -24,7 +24,8 @@ def test_the_help_of_a_command_shows_its_own_options(command, capsys):
     assert shown.startswith(f"usage: picluster {command} ")
     rows = re.findall(r"^  (-\S.*?)(?:  |$)", shown.partition("\noptions:\n")[2], re.MULTILINE)
     listed = {form.split()[0] for row in rows for form in row.split(", ")}
-    assert listed == {"-h", "--help", *spellings_of(command)} - HIDDEN.get(command, set())
+    ignored = " ".join(IGNORED_OPTIONS.get(command, ())).replace("=", "").split()
+    assert listed == {"-h", "--help", *spellings_of(command), *ignored} - HIDDEN.get(command, set())
 
 
 @pytest.mark.parametrize(
@@ -35,6 +36,7 @@ def test_the_help_of_a_command_shows_its_own_options(command, capsys):
         ("stop", "which service? Specify one: picluster services stop NAME"),
         ("services rollback photos wiki", "unrecognized arguments: wiki"),
         ("services kept --restore a --delete b", "not allowed with argument --restore"),
+        ("services add ./wiki --delete-data", "unrecognized arguments: --delete-data"),
         ("up --wait soon", "argument --wait: invalid duration 'soon'"),
     ],
 )
@@ -42,6 +44,15 @@ def test_a_wrong_line_is_explained(line, error, tmp_path, capsys):
     with chdir(tmp_path):
         assert main(line.split()) == 2
     assert error in capsys.readouterr().err
+
+
+def test_an_option_without_effect_only_warns(capsys):
+    assert parse_line("services", ["stop", "wiki", "--json", "--wait", "3"]) == parse_line("services", ["stop", "wiki"])
+    assert "warning: --json has no effect on picluster services stop" in capsys.readouterr().err
+
+
+def test_an_option_may_stand_between_names():
+    assert parse_line("services", ["stop", "a", "--json", "b"]) == parse_line("services", ["stop", "a", "b"])
 
 
 def test_options_cannot_be_changed():
@@ -53,7 +64,7 @@ def test_options_cannot_be_changed():
 
 @pytest.mark.parametrize(
     "line",
-    ["logs -f photos", "logs photos -f", "-f logs photos", "logs photos --yes --keep-data", "exec photos -- ls --help"],
+    ["logs -f photos", "logs photos -f", "-f logs photos", "exec photos -- ls --help"],
 )
 def test_options_may_stand_anywhere(line, tmp_path, capsys):
     (tmp_path / "home.toml").write_text('[cluster]\nname = "home"\n[nodes.pi1]\n')
@@ -67,7 +78,7 @@ def test_options_may_stand_anywhere(line, tmp_path, capsys):
     [
         ("exec --dry-run photos rm /data/a", "does not support --dry-run"),
         ("exec photos --dry-run rm /data/a", "does not support --dry-run"),
-        ("exec --dry photos -- rm /data/a", "does not support --dry-run"),
+        ("exec --dry photos -- rm /data/a", "unrecognized arguments: --dry"),
         ("services --dry-run exec photos rm /data/a", "does not support --dry-run"),
         ("exec photos rsync --dry-run /a /b", "there is no service photos"),
     ],

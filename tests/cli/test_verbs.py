@@ -18,7 +18,6 @@ import pytest
 
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.command_line import load_verb, parse_line
-from picluster.cli.docs import FORMER_NAMES
 from picluster.cli.main import main, replace_page_paths
 from picluster.cli.verbs import COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS, module_of
 from picluster.failover.wire import Keyring
@@ -76,7 +75,6 @@ def test_every_module_of_the_command_line_is_a_verb() -> None:
         "help_text",
         "inspection",
         "main",
-        "released_options",
         "verbs",
     }
 
@@ -145,7 +143,7 @@ def test_a_page_that_a_message_names_can_be_read_wherever_picluster_is_installed
         assert main(["docs"]) == 0
         names = [line.split()[0] for line in capsys.readouterr().out.splitlines() if line.startswith(" ")]
         assert {"power", "hardware", "up", "changelog"} <= set(names)
-        for word in ("power", "docs/power.md", "docs/guides/power.md", "power.md#shelly", *FORMER_NAMES):
+        for word in ("power", "docs/power.md", "docs/guides/power.md", "power.md#shelly"):
             assert main(["docs", word]) == 0
             assert capsys.readouterr().out.startswith("# ")
         assert main(["docs", "pwer"]) == 2

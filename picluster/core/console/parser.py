@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Iterable, Sequence
+import sys
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import wraps
 from typing import Any, TypeVar
@@ -13,29 +14,38 @@ from picluster.errors import PiclusterError
 
 Declared = TypeVar("Declared", bound=Options)
 
-KEPT_ABBREVIATIONS = {("picluster up", "--a"): "--allow-downgrade", ("picluster up", "--de"): "--detach"}
-"""Abbreviations that an earlier release accepted, and that a new option has made ambiguous."""
 DOCKER_OPTIONS = {
     ("picluster run", "--rm"): "this runs a command on the Pis. For a container: picluster services run APP COMMAND"
 }
 """What to tell someone who has taken a command for Docker's command of the same name."""
 
 
-def parse_options(options: type[Declared], line: Sequence[str], program: str, description: str = "") -> Declared:
+def parse_options(
+    options: type[Declared], line: Sequence[str], program: str, description: str = "", ignored: Sequence[str] = ()
+) -> Declared:
     """Parse the words after the command's name.
 
     Raises SystemExit after it has printed the help or a usage error, and PiclusterError. `program` is the command's name in
-    usage and errors, such as `picluster up`, and `description` is the text that opens its help.
+    usage and errors, such as `picluster up`, and `description` is the text that opens its help. The `ignored` options only
+    cause a warning. Each is written as `-y --yes`, or as `--to=` if it takes a value.
     """
-    line = [KEPT_ABBREVIATIONS.get((program, word), word) for word in line]
     parser = _build_parser(options, program, description)
+    for spelling in ignored:
+        action = "store" if spelling.endswith("=") else "store_true"
+        parser.add_argument(*spelling.removesuffix("=").split(), action=action, help="has no effect on this command")
     namespace, unknown_arguments = parser.parse_known_args(line)
+    if unknown_arguments and _takes_words_between_options(options):
+        namespace, unknown_arguments = parser.parse_known_intermixed_args(line)
     if "--dry-run" in unknown_arguments:
-        raise refuse_option(program, "--dry-run")
+        command = program.removeprefix("picluster ")
+        raise PiclusterError(f"{command} does not support --dry-run, so nothing was done. To run it, omit that option")
     if unknown_arguments and (advice := DOCKER_OPTIONS.get((program, unknown_arguments[0]))):
         parser.error(advice)
     if unknown_arguments:
         parser.error(f"unrecognized arguments: {' '.join(unknown_arguments)}")
+    for name in (spelling.removesuffix("=").split()[-1] for spelling in ignored):
+        if getattr(namespace, name.lstrip("-").replace("-", "_")):
+            print(f"warning: {name} has no effect on {program}", file=sys.stderr)
     values = {}
     for name, declaration in list_declarations(options).items():
         value = getattr(namespace, name)
@@ -48,35 +58,10 @@ def parse_options(options: type[Declared], line: Sequence[str], program: str, de
     return options(**values)
 
 
-def refuse_option(program: str, name: str, advice: str = "") -> PiclusterError:
-    """Return the error for an option that the command lacks and must not ignore.
-
-    `program` is the command, such as `picluster up`, and `name` the option. `advice` is added as a last sentence.
-    """
-    cause = f"{program.removeprefix('picluster ')} does not support {name}, so nothing was done"
-    return PiclusterError(". ".join(filter(None, (cause, "To run it, omit that option", advice))))
-
-
-def extract_options(
-    spellings: Iterable[str], line: Sequence[str], program: str
-) -> tuple[list[tuple[str, str | None]], list[str]]:
-    """Split a line into the listed options, each by its last name and with its value, and all other words.
-
-    A spelling is written as `-y --yes`, or as `--to=` if the option takes a value. Raises SystemExit after a usage error.
-    `spellings` lists the options to extract, and `program` names the command in errors.
-    """
-    extracted: list[tuple[str, str | None]] = []
-
-    class Extract(argparse.Action):
-        def __call__(self, _parser: object, _namespace: object, value: object, _name: str | None = None) -> None:
-            """Record the option by its last name, with its value or None."""
-            extracted.append((self.option_strings[-1], value if isinstance(value, str) else None))
-
-    parser = argparse.ArgumentParser(program, usage=argparse.SUPPRESS, add_help=False)
-    for spelling in spellings:
-        parser.add_argument(*spelling.removesuffix("=").split(), action=Extract, nargs=None if spelling.endswith("=") else 0)
-    other_words = parser.parse_known_args(line)[1]
-    return extracted, other_words
+def _takes_words_between_options(options: type[Options]) -> bool:
+    """Tell whether argparse can read a line such as `stop photos -i home wiki` for these options."""
+    words = [declaration for declaration in list_declarations(options).values() if not declaration.names]
+    return bool(words) and not any(word.exclusive or word.arity is Arity.REMAINDER for word in words)
 
 
 def _build_parser(options: type[Options], program: str, description: str) -> argparse.ArgumentParser:

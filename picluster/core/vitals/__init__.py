@@ -7,7 +7,4 @@ lamps.
 from picluster.core.vitals.reading import Reading, Verdict, troubles, worst
 from picluster.core.vitals.verdicts import is_unhealthy, judge
 
-unwell = is_unhealthy
-"""The name that earlier releases exported."""
-
-__all__ = ["Reading", "Verdict", "is_unhealthy", "judge", "troubles", "unwell", "worst"]
+__all__ = ["Reading", "Verdict", "is_unhealthy", "judge", "troubles", "worst"]
