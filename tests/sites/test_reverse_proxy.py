@@ -11,7 +11,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from picluster.controller.commands.up_run import is_address_reachable
+from picluster.controller.plan.commands.provisioners import is_address_reachable
 from picluster.core.model.inventory import FloatingAddress
 from picluster.sites.readiness import BUSY, LEAVING, READY
 from picluster.sites.system.front_door_drain import drain

@@ -141,7 +141,7 @@ def run(options: UpOptions) -> int:
 
 def _set_up(options: UpOptions, path: Path, app_names: Sequence[str], connector: EarlyConnector | None) -> int:
     from picluster.controller.commands.cluster_setup import set_up_cluster  # noqa: PLC0415  the logins run meanwhile
-    from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415  as above
+    from picluster.controller.plan.commands.up_settings import UpSettings  # noqa: PLC0415  as above
 
     settings = UpSettings(
         names=tuple(app_names),

@@ -20,7 +20,9 @@ from dataclasses import replace
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption
-from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.commands.up_run import UpRun
+from picluster.controller.plan.commands.installed_services import fetch_services_without_layers
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import ClusterProvisioner, Survey
@@ -66,7 +68,7 @@ class UpgradeRun(UpRun):
     verb = "upgrade"
 
     def run(self) -> int:
-        self._settings = replace(self._settings, installed=self._fetch_services_without_layers())
+        self._settings = replace(self._settings, installed=fetch_services_without_layers(self._session))
         return super().run()
 
     def _show_plan(self, inventory: Inventory, survey: Survey) -> None:

@@ -53,7 +53,7 @@ def material(path, text, **settings):
     path.write_text(text)
     inventory = load(text, "home.toml")
     work = UpRun(Session(path, inventory, open_secrets(path), None, QuietWatcher(())), UpSettings(**settings))
-    return work._prepare_material(inventory, text.encode())
+    return work._provisioners.prepare_material(work._settings, inventory, text.encode())
 
 
 def test_each_site_by_name_gets_a_certificate_and_what_devices_need_is_said(path, capsys):

@@ -13,7 +13,7 @@ from picluster.controller.cluster.commands.final_plan import (
     is_complete,
 )
 from picluster.controller.cluster.more_nodes import add_targets, list_sections, may_run_on
-from picluster.controller.commands.up_run import UpSettings
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.core.balance import BALANCE_COMMAND, PlannedMove, is_move_possible
 from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.snapshot import ClusterSnapshot

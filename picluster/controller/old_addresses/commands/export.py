@@ -12,9 +12,9 @@ from picluster.controller.cluster.commands.final_plan import (
     find_applied_settings,
     is_complete,
 )
-from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.old_addresses.commands.handover import Handover
 from picluster.controller.old_addresses.edits import remove_old_address
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.core.console.command import Command
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress

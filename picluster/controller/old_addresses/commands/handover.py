@@ -19,9 +19,10 @@ from picluster.agent.clients.waiting import Wait
 from picluster.apps.links.tasks import describe_closed_ports
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
-from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.commands.up_run import UpRun
 from picluster.controller.old_addresses.edits import add_floating, remove_floating, set_sites
 from picluster.controller.plan.commands.local_copy import guard_push
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
 from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node

@@ -19,11 +19,12 @@ from picluster.backup.restoring import choose_target_volumes
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.cluster.membership import remove_board_identity
-from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.commands.up_run import UpRun
 from picluster.controller.edits.holdings import runners
 from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.edits.requests import ReleaseUnits
 from picluster.controller.plan.commands.local_copy import compare_before_recovery
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.parts import PARTS
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
 from picluster.controller.recovery.data_choice import Rescue

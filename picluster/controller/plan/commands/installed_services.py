@@ -1,0 +1,61 @@
+"""Asks the nodes for the services that they run, for a round of `picluster up` that leaves some of them as they are."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from picluster.controller.cluster.installed_inventory import (
+    InstalledServices,
+    find_installed_services_except,
+    find_services_without_layers,
+)
+from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
+from picluster.controller.plan.commands.up_settings import UpSettings
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import services_named
+from picluster.inventory.files import read_for_nodes
+from picluster.provision.commands.ssh_session import Session
+from picluster.provision.nodes.calls import send, send_quietly
+
+ASK_S = 60.0
+
+
+def fetch_services_without_layers(session: Session) -> InstalledServices:
+    inventory, content = read_for_nodes(session.path)
+    if not any(service.container and service.volumes for service in inventory.services):
+        return InstalledServices()
+    outcomes = send_quietly(session.pool, inventory.nodes, GetHoldings(), ASK_S).values()
+    return find_services_without_layers((outcome.value for outcome in outcomes if outcome.value), inventory, content)
+
+
+def keep_other_apps(session: Session, settings: UpSettings) -> UpSettings:
+    """Return settings by which only the named apps get their edits. The reverse proxy and DNS follow, with their deployed
+    files."""
+    installed = _fetch_installed_except_named(session, settings)
+    inventory = installed.merge_into(*read_for_nodes(session.path))[0]
+    named = {service.name for name in settings.names for service in services_named(inventory, name)}
+    following = [service.name for service in inventory.services if service.generated_files and service.name not in named]
+    # Lists of users belong to the sites of the named apps too.
+    own = [name for service in inventory.services if service.answers_at for _, name in service.secrets]
+    files = fetch_deployed_files(session, installed, services=following, own=own)
+    return replace(settings, installed=installed, installed_files=files, keeps_versions=True)
+
+
+def _fetch_installed_except_named(session: Session, settings: UpSettings) -> InstalledServices:
+    """Ask the nodes for the services that they run, and return these with only the named apps taken from the owner's
+    file.
+
+    Raises PiclusterError if no node that answers is set up.
+    """
+    inventory, content = read_for_nodes(session.path)
+    outcomes = session.pool.run_on_each(
+        inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking"
+    ).values()
+    names = [service.app_name for name in settings.names for service in services_named(inventory, name)]
+    installed = find_installed_services_except(
+        names, (outcome.value for outcome in outcomes if outcome.value), inventory, content
+    )
+    if not any(outcome.value and outcome.value.inventory for outcome in outcomes):
+        raise PiclusterError("none of the reachable Pis is set up yet. Run picluster up without an app name")
+    return installed
