@@ -8,7 +8,8 @@ from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.controller.commands.up_run import UpRound, UpRun, UpSettings
+from picluster.controller.commands.up_run import UpRound, UpRun
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.recipe_ports import refuse_sites_without_login
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.wait_for_nodes import (

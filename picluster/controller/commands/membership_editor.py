@@ -16,8 +16,8 @@ from picluster.controller.cluster.commands.final_plan import apply_final_plan, f
 from picluster.controller.cluster.config_push import ConfigPusher
 from picluster.controller.cluster.membership import Membership
 from picluster.controller.cluster.retirement import SLURM_CONTROLLER, ForgetInSlurm, delete_secrets, stop_everything
-from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.plan.commands.local_copy import guard_push
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import STEPS_S
 from picluster.core.conditions.cluster import list_conditions_of_kind

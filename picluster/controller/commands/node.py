@@ -27,7 +27,7 @@ from picluster.controller.cluster.commands.final_plan import is_complete
 from picluster.controller.commands.cluster_setup import open_probing_pool
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.commands.set_up_options import WheelsOption, parse_wait
-from picluster.controller.commands.up_run import UpSettings
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.wait_for_nodes import NodeArrivals, mark_all_as_missing
 from picluster.controller.recovery.plan_description import describe_node_replacement

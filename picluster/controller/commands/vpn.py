@@ -193,7 +193,8 @@ def apply_server_configuration(path: Path, file: Path, before: str, after: str, 
     or the file has changed meanwhile. `yes` applies the plan without confirmation, and `as_json`
     sends the output of `up` to standard error.
     """
-    from picluster.controller.commands.up_run import UpRun, UpSettings  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.controller.commands.up_run import UpRun  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.controller.plan.commands.up_settings import UpSettings  # noqa: PLC0415  as above
     from picluster.provision.commands.console import choose_watcher  # noqa: PLC0415  as above
     from picluster.provision.commands.ssh_session import lock_cluster, open_session  # noqa: PLC0415  as above
 

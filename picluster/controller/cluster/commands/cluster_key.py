@@ -10,8 +10,8 @@ from picluster.controller.cluster import config_push
 from picluster.controller.cluster.commands import final_plan
 from picluster.controller.cluster.commands.key_step import rotate_key_file
 from picluster.controller.cluster.key_rotation import KeyFile, KeyRotation
-from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.plan.commands.local_copy import guard_push
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.core.console.dialogue import show_message
 from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.console import choose_watcher

@@ -10,12 +10,13 @@ from pathlib import Path
 from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import WAITING_TABLES, InstalledServices, find_installed_services
 from picluster.controller.commands.cluster_setup import finish_address_returns
-from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.commands.up_run import UpRun
 from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
 from picluster.core.console.dialogue import show_message
 from picluster.core.texts.amounts import join_with_and
