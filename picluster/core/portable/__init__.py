@@ -2,7 +2,8 @@
 
     host              which system this is, and WSL
     permissions       private files, by modes or by access control lists
-    descriptors       opening, locking, reading and syncing files
+    descriptors       opening, locking and reading files
+    atomic            replacing a file in one step
     node_files        line ends and the executable bit of files that go to nodes
     bundled           the manual and the recipes, also in a clone without symbolic links
     network           routes and neighbours

@@ -8,6 +8,7 @@ import time
 from contextlib import suppress
 
 from picluster.core.model.volume_notes import format_opening_note
+from picluster.core.portable.atomic import write_atomically
 from picluster.runtime.places import NOTES
 
 
@@ -38,9 +39,7 @@ def read_text(path: str) -> str:
 def write_text(path: str, text: str) -> None:
     """Replace a file in one step, and create its folder if that is missing."""
     os.makedirs(os.path.dirname(path), exist_ok=True)
-    with open(draft := f"{path}.{os.getpid()}", "w", encoding="utf-8", errors="replace") as file:
-        file.write(text)
-    os.replace(draft, path)
+    write_atomically(path, text.encode(errors="replace"), draft=f"{path}.{os.getpid()}")
 
 
 def remove_file(path: str) -> None:

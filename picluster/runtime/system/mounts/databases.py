@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
+from picluster.core.portable.atomic import replace_link
 from picluster.runtime.system.mounts.first_files import NewContainer, bring_from_layer, stage_image_files
 from picluster.runtime.system.mounts.folders import (
     find_folder,
     open_folder,
     read_link,
     remove_tree,
-    replace_link,
     split_path,
 )
 from picluster.runtime.system.programs import run

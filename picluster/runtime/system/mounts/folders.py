@@ -106,14 +106,6 @@ def remove_tree(path: str) -> None:
         run("rm", "-rf", path)
 
 
-def replace_link(path: str, text: str) -> None:
-    """Make `path` a symbolic link with this text, in one step."""
-    with suppress(FileNotFoundError):
-        os.unlink(draft := f"{path}.new")
-    os.symlink(text, draft)
-    os.replace(draft, path)
-
-
 def read_link(path: str) -> str:
     """Return the text of a symbolic link, or an empty one if the path is none. Raises OSError if that is unknown."""
     try:
