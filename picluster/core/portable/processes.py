@@ -30,6 +30,7 @@ else:
     END_SIGNALS = (signal.SIGHUP, signal.SIGTERM)
 TERMINATE_TIMEOUT_S = 1.0
 CHUNK_BYTES = 65_536
+NOT_STARTED = 127
 Process = subprocess.Popen[bytes]
 
 
@@ -45,6 +46,38 @@ class ProgramResult(NamedTuple):
         """Why the program failed: the last line of its errors that is not indented (mount indents a general hint), or else
         its exit code."""
         return next((line for line in reversed(self.errors.splitlines()) if line[:1].strip()), f"exit code {self.code}")
+
+
+def run(
+    *command: str | os.PathLike[str],
+    text: str | None = None,
+    most_s: float | None = None,
+    kind: type[Exception] = OSError,
+    called: str = "",
+) -> str:
+    """Run a program with `text` as its input, and return its output. If it is missing, fails, or has to be killed after
+    `most_s` seconds, raise an error of the class `kind`.
+
+    An OSError is for the journal, and quotes all the program's errors; any other class gets one line. The error names the
+    command as `called`, by default without its arguments, which may contain a password.
+    """
+    words = [os.fspath(word) for word in command]
+    failure = f"{called or words[0]} failed"
+    try:
+        result = capture(words, most_s, text=text)
+    except OSError as error:
+        raise kind(f"{failure}: {error}") from error
+    if result.code:
+        raise kind(f"{failure}: {(kind is OSError and result.errors.strip()) or result.reason}")
+    return result.output
+
+
+def try_program(*command: str | os.PathLike[str], text: str | None = None) -> ProgramResult:
+    """Like `capture`, but a program that is missing counts as one that has failed."""
+    try:
+        return capture([os.fspath(word) for word in command], None, text=text)
+    except OSError as error:
+        return ProgramResult(NOT_STARTED, "", f"{command[0]}: {error.strerror}\n")
 
 
 def capture(

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from picluster.core.model.containers import disk_label
 from picluster.core.model.volume_space import Space
-from picluster.core.portable.processes import capture
+from picluster.core.portable import processes
 from picluster.core.system.mounts import mount_at
 from picluster.errors import DiskMissingError, PiclusterError, VolumeError
 
@@ -21,18 +21,8 @@ PROCESS_LINKS = ("cwd", "root", "exe")
 
 
 def run(*command: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError, called: str = "") -> str:
-    """Run a program and return its standard output. If it fails, raise an error of the class `kind` with its message.
-
-    The error names the command as `called` if that is given, since a command of the owner may contain a password. After
-    `most_s` seconds the program is killed, which counts as a failure.
-    """
-    try:
-        finished = capture(command, most_s)
-    except OSError as error:
-        raise kind(f"{called or ' '.join(command)} failed: {error}") from error
-    if finished.code != 0:
-        raise kind(f"{called or ' '.join(command)} failed: {finished.reason}")
-    return finished.output
+    """`processes.run` with the time limit and the class of error for disks. Errors quote the command unless it is `called`."""
+    return processes.run(*command, most_s=most_s, kind=kind, called=called or " ".join(command))
 
 
 def find_disk(serial: str) -> str:

@@ -6,9 +6,10 @@ import os
 import time
 from contextlib import suppress
 
+from picluster.core.portable.processes import run
 from picluster.runtime.rules.logs import complete_log, count_excess_bytes
 from picluster.runtime.system.notes import complain, read_text, remove_file
-from picluster.runtime.system.programs import run, succeeds
+from picluster.runtime.system.programs import succeeds
 from picluster.services.logs.places import ALLOWANCES, LOGS, USUAL_ALLOWANCE_MB, log_path
 
 LONGEST_ENTRY_BYTES = 65_536

@@ -26,7 +26,7 @@ from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.containers import container_unit_name
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.service_notes import restore_marker_path
-from picluster.core.portable.processes import capture, run_interactively
+from picluster.core.portable.processes import capture, run, run_interactively
 from picluster.core.unit_steps import UnitStep, describe_interrupted_restore
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.places import CONTAINER_MARK
@@ -37,7 +37,7 @@ from picluster.runtime.system.network.links import connect_or_log
 from picluster.runtime.system.network.node import add_gateway_address
 from picluster.runtime.system.notes import complain, read_boot_clock_ns, read_text
 from picluster.runtime.system.preparations import prepare_files
-from picluster.runtime.system.programs import run, succeeds
+from picluster.runtime.system.programs import succeeds
 from picluster.runtime.system.start import (
     TERMINATED,
     clean_pins_around,

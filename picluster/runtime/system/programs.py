@@ -6,26 +6,12 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from picluster.core.portable.processes import capture
+from picluster.core.portable.processes import try_program
 from picluster.runtime.system.notes import complain
 
-PathOrText = str | os.PathLike[str]
 
-
-def run(*command: PathOrText, text: str | None = None) -> str:
-    """Return the program's output. `text` is its input. Raises OSError with its errors if it fails."""
-    result = capture([os.fspath(word) for word in command], None, text=text)
-    if result.code:
-        raise OSError(f"{command[0]} has failed: {result.errors.strip() or result.reason}")
-    return result.output
-
-
-def succeeds(*command: PathOrText) -> bool:
-    try:
-        run(*command)
-    except OSError:
-        return False
-    return True
+def succeeds(*command: str | os.PathLike[str]) -> bool:
+    return not try_program(*command).code
 
 
 @contextmanager

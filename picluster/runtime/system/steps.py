@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from picluster.core.portable.processes import run
 from picluster.core.unit_steps import UnitStep
 from picluster.runtime.system import admission, card, logs, released_steps, reverse_proxy, shares, volumes
 from picluster.runtime.system.hook import run_hook
 from picluster.runtime.system.network import inside, node, packet_rules
 from picluster.runtime.system.preparations import plant_seed
-from picluster.runtime.system.programs import run
 
 
 def _make_folders(owner: str, *paths: str) -> int:

@@ -11,6 +11,7 @@ import time
 from contextlib import suppress
 
 from picluster.core.model.volume_notes import NOTES_DIR, format_opening_note, opening_note_name
+from picluster.core.portable.atomic import write_atomically
 
 
 def note_request(volume: str, place: str = NOTES_DIR) -> None:
@@ -22,7 +23,7 @@ def note_request(volume: str, place: str = NOTES_DIR) -> None:
     path = _build_note_path(volume, place)
     with suppress(OSError):
         if not os.path.exists(path):  # noqa: PTH110  pathlib takes long to import
-            _write_atomically(path, format_opening_note(_now_ns()))
+            _write_note(path, format_opening_note(_now_ns()))
 
 
 def note_answer(volume: str, refusal: str, place: str = NOTES_DIR) -> None:
@@ -33,7 +34,7 @@ def note_answer(volume: str, refusal: str, place: str = NOTES_DIR) -> None:
     path = _build_note_path(volume, place)
     with suppress(OSError):
         if refusal:
-            _write_atomically(path, format_opening_note(_now_ns(), refusal, refused=True))
+            _write_note(path, format_opening_note(_now_ns(), refusal, refused=True))
         else:
             os.unlink(path)  # noqa: PTH108  as above
 
@@ -47,8 +48,5 @@ def _now_ns() -> int:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
 
-def _write_atomically(path: str, text: str) -> None:
-    temporary = f"{path}.{os.getpid()}"
-    with open(temporary, "w", encoding="utf-8") as file:  # noqa: PTH123  as above
-        file.write(text)
-    os.replace(temporary, path)  # noqa: PTH105  as above
+def _write_note(path: str, text: str) -> None:
+    write_atomically(path, text.encode(), draft=f"{path}.{os.getpid()}")

@@ -16,8 +16,8 @@ from types import SimpleNamespace
 from picluster.agent.requests import CheckResult, RestartService, UpdateEnded, Updating
 from picluster.core.model.service_notes import note_path
 from picluster.core.model.services import RunMode, Service
+from picluster.core.portable import processes
 from picluster.core.portable.processes import ProgramResult, capture
-from picluster.core.system import programs
 from picluster.errors import ControlError
 from picluster.inventory.stored import load_installed
 from picluster.provision.nodes.requests import Reply
@@ -235,7 +235,7 @@ class PlayedPi:
 
         for name, value, *modules in (
             ("time", self.clock, actions, agent_calls, data, trial_unit, units, updater),
-            ("capture", self._capture, programs, trial_unit),
+            ("capture", self._capture, processes),
             ("ask", self._ask_agent, agent_calls, updater),
             ("fetch_local_status", self._report_status, agent_calls),
             ("lease_end_ns", lambda _service: inf if self.has_address else 0, agent_calls),

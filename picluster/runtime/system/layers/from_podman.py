@@ -6,6 +6,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.processes import run
 from picluster.core.system.network.namespaces import CLONE_NEWNS, MS_PRIVATE, MS_REC, call_libc
 from picluster.runtime.rules.layer_choice import ANY_SETTINGS, CURRENT, LayerKey
 from picluster.runtime.system.card import STORE, STORED_LAYERS
@@ -14,7 +15,6 @@ from picluster.runtime.system.layers.store import begin_layer
 from picluster.runtime.system.mounts.folders import open_folder
 from picluster.runtime.system.mounts.kernel import detach
 from picluster.runtime.system.notes import complain, read_text, remove_file
-from picluster.runtime.system.programs import run
 from picluster.services.layers.places import MARK, SET_ASIDE
 from picluster.services.updates.node_paths import lasting_hook_path
 

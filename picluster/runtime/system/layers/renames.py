@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 import time
 
+from picluster.core.portable.processes import run
 from picluster.runtime.system.mounts.folders import find_folder, split_path
 from picluster.runtime.system.notes import read_text, say
-from picluster.runtime.system.programs import run
 
 OTHER_NAMES = "/var/lib/picluster/other-names"
 """For each renamed container, its other names, the latest first. The old name has the new one too, for an undo."""

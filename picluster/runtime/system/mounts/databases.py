@@ -6,6 +6,7 @@ import os
 from contextlib import suppress
 
 from picluster.core.portable.atomic import replace_link
+from picluster.core.portable.processes import run
 from picluster.runtime.system.mounts.first_files import NewContainer, bring_from_layer, stage_image_files
 from picluster.runtime.system.mounts.folders import (
     find_folder,
@@ -14,7 +15,6 @@ from picluster.runtime.system.mounts.folders import (
     remove_tree,
     split_path,
 )
-from picluster.runtime.system.programs import run
 from picluster.services.containers.places import INSIDE
 
 COMMIT_LOG_MARK = b"\xfe\x23\x05\x74"

@@ -8,11 +8,11 @@ import stat
 from contextlib import chdir, suppress
 from typing import NamedTuple
 
+from picluster.core.portable.processes import run
 from picluster.runtime.system.mounts.folders import Folder, find_folder, open_folder, remove_tree, split_path
 from picluster.runtime.system.mounts.kernel import mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import say, write_text
-from picluster.runtime.system.programs import run
 from picluster.services.containers.places import INSIDE
 from picluster.services.layers.places import SET_ASIDE
 

@@ -12,8 +12,8 @@ import os
 from contextlib import suppress
 from typing import Self
 
+from picluster.core.portable.processes import run
 from picluster.core.system.network.namespaces import call_libc
-from picluster.runtime.system.programs import run
 from picluster.services.containers.places import INSIDE
 
 FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY

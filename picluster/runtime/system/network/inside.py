@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
+from picluster.core.portable.processes import run
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.runtime.places import LINKS_STATE
@@ -16,7 +17,7 @@ from picluster.runtime.rules.name_server import build_name_server_options, list_
 from picluster.runtime.rules.ports import ALL_UDP_PORTS
 from picluster.runtime.system.network.node import allow_hairpins, forget_udp_flows
 from picluster.runtime.system.notes import read_text, remove_file
-from picluster.runtime.system.programs import run, succeeds
+from picluster.runtime.system.programs import succeeds
 
 RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from picluster.core.portable.processes import run, try_program
 from picluster.services.firewall.rule_file import DECOY_ADDRESS
 from picluster.services.firewall.system.files import write_text
-from picluster.services.firewall.system.programs import run_program, try_program
 
 NAMESPACE = "picluster-decoy"
 INTERFACE = Path("/sys/class/net/podman-decoy")
@@ -25,17 +25,17 @@ def make_decoy() -> None:
         while " start " in try_program("systemctl", "list-jobs", "--no-legend", "docker.service").output:
             time.sleep(1)
         try_program("ip", "netns", "delete", NAMESPACE)
-        run_program("ip", "netns", "add", NAMESPACE)
+        run("ip", "netns", "add", NAMESPACE)
         peer = ("peer", "eth0", "address", MAC, "netns", NAMESPACE)
-        run_program("ip", "link", "add", name, "address", MAC, "arp", "off", "type", "veth", *peer)
+        run("ip", "link", "add", name, "address", MAC, "arp", "off", "type", "veth", *peer)
     try_program("ip", "link", "set", name, "addrgenmode", "none")  # the kernel may lack IPv6
-    run_program("ip", "link", "set", name, "up")
-    run_program("ip", "route", "replace", DECOY_ADDRESS, "dev", name)
-    run_program("ip", "-netns", NAMESPACE, "-batch", "-", text=INNER_COMMANDS)
+    run("ip", "link", "set", name, "up")
+    run("ip", "route", "replace", DECOY_ADDRESS, "dev", name)
+    run("ip", "-netns", NAMESPACE, "-batch", "-", text=INNER_COMMANDS)
     write_text("/proc/sys/net/ipv4/ip_forward", "1\n")
 
 
 def remove_decoy() -> None:
     if INTERFACE.exists():
-        run_program("ip", "link", "delete", INTERFACE.name)
+        run("ip", "link", "delete", INTERFACE.name)
         try_program("ip", "netns", "delete", NAMESPACE)

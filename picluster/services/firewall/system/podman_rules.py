@@ -6,7 +6,7 @@ import os
 import sys
 from pathlib import Path
 
-from picluster.core.portable.processes import run_interactively
+from picluster.core.portable.processes import run_interactively, try_program
 from picluster.services.firewall.lost_rules import (
     CONTAINER_FORMAT,
     FAILED,
@@ -18,7 +18,6 @@ from picluster.services.firewall.lost_rules import (
 )
 from picluster.services.firewall.system.files import read_note, write_text
 from picluster.services.firewall.system.loader import STATE
-from picluster.services.firewall.system.programs import try_program
 
 CONTAINER_MARK = Path("/run/picluster-container")
 STEP = "/usr/local/libexec/picluster-step"

@@ -5,7 +5,7 @@ import json
 import time
 from pathlib import Path
 
-from picluster.core.portable.processes import capture
+from picluster.core.portable.processes import run
 from picluster.errors import ProvisionError
 from picluster.services.updates.node_paths import FAILED, PROGRAM, RUN, run_path
 
@@ -67,11 +67,7 @@ def _is_trial_running(name: str) -> bool:
 
 
 def _run_command(*command: str) -> str:
-    """Raises ProvisionError. `picluster.core.system.programs` is not used, since its imports would delay the restart."""
-    result = capture(command, SYSTEMD_S)
-    if result.code != 0:
-        raise ProvisionError(f"{command[0]} failed: {result.reason}")
-    return result.output
+    return run(*command, most_s=SYSTEMD_S, kind=ProvisionError)
 
 
 def _unit_name(name: str) -> str:
