@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from picluster.core.portable.processes import replace_process, run_interactively
+from picluster.core.portable.processes import replace_process, run, run_interactively
 from picluster.core.unit_steps import RUNTIME, SECRET_WORD, UnitStep
 from picluster.runtime.places import ANSWER_MARK, CONMON_PID, CONTAINER_MARK
 from picluster.runtime.rules.ports import list_udp_ports
@@ -26,7 +26,7 @@ from picluster.runtime.system.network import node, packet_rules
 from picluster.runtime.system.network.links import connect_or_log, has_links
 from picluster.runtime.system.notes import read_text, remove_file
 from picluster.runtime.system.preparations import plant_seed, prepare_files
-from picluster.runtime.system.programs import list_children, read_command_line, report_failure, run
+from picluster.runtime.system.programs import list_children, read_command_line, report_failure
 from picluster.runtime.system.stop import find_exit_code, remove_container
 from picluster.runtime.system.supervisor import Supervisor
 from picluster.services.containers.unit_settings import UnitSettings

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.core.portable.processes import capture
+from picluster.core.portable.processes import capture, run
 from picluster.runtime.places import ANSWER_MARK, CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
 from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
-from picluster.runtime.system.programs import report_failure, run
+from picluster.runtime.system.programs import report_failure
 from picluster.services.containers.unit_settings import UnitSettings
 
 EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'

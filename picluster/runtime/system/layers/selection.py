@@ -7,6 +7,8 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from picluster.core.portable.atomic import replace_link
+from picluster.core.portable.processes import run
 from picluster.runtime.rules.layer_choice import (
     ANY_SETTINGS,
     CURRENT,
@@ -19,11 +21,10 @@ from picluster.runtime.rules.layer_choice import (
 from picluster.runtime.system.layers.notices import SUSPECTED, note_fault, note_layer_state
 from picluster.runtime.system.layers.store import begin_layer, end_trial, has_files, replace_layer, set_aside
 from picluster.runtime.system.mounts.first_files import NewContainer
-from picluster.runtime.system.mounts.folders import open_folder, read_link, remove_tree, replace_link
+from picluster.runtime.system.mounts.folders import open_folder, read_link, remove_tree
 from picluster.runtime.system.mounts.kernel import forbid_links
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import remove_file, say
-from picluster.runtime.system.programs import run
 from picluster.services.layers.places import FRESH_REQUESTS, ON_CARD, SET_ASIDE
 
 MANAGED = "managed"

@@ -7,10 +7,9 @@ import re
 import sys
 from collections.abc import Collection, Sequence
 
-from picluster.core.portable.processes import ProgramResult
+from picluster.core.portable.processes import ProgramResult, run, try_program
 from picluster.services.firewall.selection import list_removals
 from picluster.services.firewall.system.files import read_text, write_text
-from picluster.services.firewall.system.programs import run_program, try_program
 
 RESERVED = "/proc/sys/net/ipv4/ip_local_reserved_ports"
 NEEDS_GROUPS = r"socket cgroupv2| picluster_owners arriving .* goto refuse$"
@@ -29,7 +28,7 @@ def replace_rules(commands: Sequence[str], former_links: Collection[str]) -> Non
 
 def _commit(commands: Sequence[str], former_links: Collection[str]) -> None:
     removals = list_removals(commands, try_program("nft", "list", "chains").output, former_links)
-    run_program("nft", "-f", "/dev/stdin", text="\n".join((*removals, *commands)) + "\n")
+    run("nft", "-f", "/dev/stdin", text="\n".join((*removals, *commands)) + "\n")
 
 
 def pass_forward_filters(earlier: Sequence[str], wanted: Sequence[str]) -> None:

@@ -7,6 +7,7 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.processes import run, try_program
 from picluster.services.firewall.lost_rules import confine_flush, lacks_table
 from picluster.services.firewall.rule_file import RULES
 from picluster.services.firewall.selection import list_settings
@@ -15,7 +16,6 @@ from picluster.services.firewall.system.decoy import make_decoy, remove_decoy
 from picluster.services.firewall.system.files import read_note, write_text
 from picluster.services.firewall.system.loader import MARKS, STATE, hold_lock, load_rules, make_state_folder, update_rules
 from picluster.services.firewall.system.podman_rules import restore_podman_rules
-from picluster.services.firewall.system.programs import run_program, try_program
 
 REQUEST = "/run/picluster/mend-firewall"
 RESTORED = f"{STATE}/restored"
@@ -79,7 +79,7 @@ def _restore_own_rules() -> None:
 def _restore_service_file(unit: str, path: str) -> None:
     """Load a file that a running service has loaded at its start, if one of its tables is gone."""
     text = read_note(path)
-    if not lacks_table(text, run_program("nft", "list", "tables")):
+    if not lacks_table(text, run("nft", "list", "tables")):
         return
     if try_program("systemctl", "is-active", "--quiet", "--", unit).code:
         return
