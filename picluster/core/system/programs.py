@@ -21,7 +21,7 @@ PROCESS_LINKS = ("cwd", "root", "exe")
 
 
 def run(*command: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError, called: str = "") -> str:
-    """`processes.run` with the time limit and the class of error for disks. Errors quote the command unless it is `called`."""
+    """`processes.run` with the defaults for disks. Errors quote the whole command, unless it is `called`."""
     return processes.run(*command, most_s=most_s, kind=kind, called=called or " ".join(command))
 
 

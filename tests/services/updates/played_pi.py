@@ -359,14 +359,14 @@ class PlayedPi:
     def _run(self, *command, most_s=None):
         return self._capture(command, most_s).output
 
-    def _capture(self, command, most_s):
+    def _capture(self, command, most_s, text=None):
         name = command[0].rpartition("/")[2]
         words = [word for word in command[1:] if not word.startswith("--")]
         options = dict(word[2:].partition("=")[::2] for word in command if word.startswith("--"))
         if name in self.broken_programs:
             return ProgramResult(1, "", f"{name} is broken")
         if name in ("cp", "rm", "find"):
-            return capture(command, most_s)
+            return capture(command, most_s, text=text)
         played = {
             "systemctl": lambda: self._systemctl(*words),
             "systemd-run": lambda: self._run_trial_unit(words, options["property"].removeprefix("ExecStopPost=").split()),
