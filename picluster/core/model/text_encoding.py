@@ -7,18 +7,11 @@ refused, with the number of the line. No error quotes the text, which may be a s
 
 from __future__ import annotations
 
-import codecs
+from json import detect_encoding
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 
-BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
 ENCODING_ADVICE = 'Save the file again as UTF-8: choose the encoding under "Save as"'
 
 
@@ -28,7 +21,6 @@ class Document:
 
     text: str
     encoding: str = "utf-8"
-    mark: bytes = b""
 
     @property
     def utf8_bytes(self) -> bytes:
@@ -36,41 +28,25 @@ class Document:
         return self.text.encode(errors="surrogateescape")
 
     def encode(self, text: str) -> bytes:
-        """Encode a new text with the encoding and the byte order mark of the original file."""
-        return self.mark + text.encode(self.encoding, "surrogateescape" if self.encoding == "utf-8" else "strict")
+        """Encode a new text like the original file. After a byte order mark, the order becomes that of this machine."""
+        return text.encode(self.encoding, "surrogateescape")
 
 
 def decode(data: bytes, source: str, *, lenient: bool = False) -> Document:
-    """Detect the encoding of the bytes of the file `source`, and decode them.
+    """Decode the bytes of the file `source`. Raises InventoryError if they are no text.
 
-    Raises InventoryError if the encoding cannot be recognised. With `lenient`, such bytes are kept as surrogates instead,
-    which `Document.encode` turns back.
+    `lenient` is for files that may be binary or partly damaged: their bytes are kept, and `Document.encode` returns them.
     """
-    mark, encoding = next((mark for mark in BYTE_ORDER_MARKS if data.startswith(mark[0])), (b"", _guess_encoding(data)))
-    body = data[len(mark) :]
+    encoding = detect_encoding(data)
     try:
-        return Document(body.decode(encoding), encoding, mark)
+        return Document(data.decode(encoding), encoding)
     except UnicodeDecodeError as error:
         if lenient:
             return Document(data.decode(errors="surrogateescape"))
-        if encoding != "utf-8":
-            raise _make_encoding_error(
-                source, None, f"the file has a {encoding[:6].upper()} byte order mark, but is not valid in that encoding"
-            ) from None
-        line = body.count(b"\n", 0, error.start) + 1
-        raise _make_encoding_error(source, line, "this line contains a character that is not valid UTF-8") from None
-
-
-def _guess_encoding(data: bytes) -> str:
-    """Return the encoding of data without a byte order mark. In UTF-16 every second byte of ASCII letters is zero."""
-    if data[1:2] == b"\0" != data[:1]:
-        return "utf-16-le"
-    return "utf-16-be" if data[:1] == b"\0" != data[1:2] else "utf-8"
-
-
-def _make_encoding_error(source: str, line: int | None, problem: str) -> InventoryError:
-    """Return an error for a file that cannot be decoded, with the advice to save it as UTF-8.
-
-    `source` names the file, and `problem` says what is wrong with it.
-    """
-    return InventoryError([Mistake(source, line, "", problem, ENCODING_ADVICE)])
+        if error.encoding == "utf-8":
+            line = error.object.count(b"\n", 0, error.start) + 1
+            problem = "this line contains a character that is not valid UTF-8"
+        else:
+            line = None
+            problem = f"the file begins like {encoding[:6].upper()}, but is not valid in that encoding"
+        raise InventoryError([Mistake(source, line, "", problem, ENCODING_ADVICE)]) from None

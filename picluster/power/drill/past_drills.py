@@ -12,6 +12,7 @@ from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.text_encoding import Document, decode
+from picluster.core.portable.atomic import write_atomically
 
 Entry = dict[str, object]
 
@@ -34,8 +35,7 @@ def append_history_entry(path: Path, entry: Mapping[str, object]) -> None:
     document = _read_document(path)
     separator = "\n" if document.text and not document.text.endswith("\n") else ""
     line = f"{separator}{json.dumps(entry, ensure_ascii=False)}\n"
-    with path.open("ab") as file:
-        file.write(line.encode(document.encoding))
+    write_atomically(path, document.encode(document.text + line), durable=True)
 
 
 def read_drill_history(path: Path, verb: str) -> DrillHistory:

@@ -9,6 +9,7 @@ from ipaddress import IPv4Network
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.core.model.text_encoding import decode
 from picluster.provision.node_context import SourceFile
 from picluster.services.firewall.rule_file import Table, pass_forward_filters
 from picluster.sites.vpn.service import INTERFACE, RULES, TEMPLATE, find_vpn_service
@@ -45,8 +46,8 @@ def _list_limits(inventory: Inventory, template: bytes) -> Iterator[str]:
 
 
 def _list_allowed_networks(template: bytes) -> Iterator[IPv4Network]:
-    """A wrong one stays closed. The template may be in UTF-16."""
-    text = template.replace(b"\0", b"").decode("ascii", errors="ignore")
+    """A wrong one stays closed."""
+    text = decode(template, "the template", lenient=True).text
     for values in re.findall(r"^[ \t]*AllowedIPs([^#\n]*)", text, re.MULTILINE | re.IGNORECASE):
         for word in re.findall(r"(?:[0-9]+[.]){3}[0-9]+(?:/[0-9]+)?", values):
             with suppress(ValueError):

@@ -18,7 +18,6 @@ TEXT = 'name = "Büro"\r\n# Пи, 5 €\n'
         TEXT.encode(),
         TEXT.encode("utf-8-sig"),
         codecs.BOM_UTF16_LE + TEXT.encode("utf-16-le"),
-        codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
         TEXT.encode("utf-16-le"),
         TEXT.encode("utf-16-be"),
         TEXT.encode("utf-32"),
@@ -28,6 +27,11 @@ def test_a_text_is_the_same_in_all_encodings_and_goes_back(data: bytes) -> None:
     document = decode(data, "home.toml")
     assert document.text == TEXT
     assert document.encode(TEXT) == data
+
+
+def test_big_endian_utf_16_stays_utf_16_with_one_mark() -> None:
+    document = decode(codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"), "home.toml")
+    assert document.encode(document.text).decode("utf-16") == TEXT
 
 
 @pytest.mark.parametrize("data", [b"", b"\n", b"a", codecs.BOM_UTF8, codecs.BOM_UTF16_LE])
@@ -44,11 +48,13 @@ def test_an_old_code_page_is_refused_by_its_line_and_not_quoted() -> None:
 
 
 def test_half_a_character_of_utf_16_is_refused() -> None:
-    with pytest.raises(InventoryError, match="has a UTF-16 byte order mark, but is not valid"):
+    with pytest.raises(InventoryError, match="begins like UTF-16, but is not valid"):
         decode("Pferd".encode("utf-16")[:-1], "wifi")
 
 
-def test_bytes_that_are_no_text_survive_where_they_may() -> None:
-    data = b"pi1 ssh-ed25519 AAAA M\xfcller\n"
+@pytest.mark.parametrize("start", [b"", bytes(1), bytes(2), bytes(7), codecs.BOM_UTF8])
+def test_bytes_that_are_no_text_survive_where_they_may(start: bytes) -> None:
+    """A power cut can leave zeros in a file to which lines are appended later."""
+    data = start + b"pi1 ssh-ed25519 AAAA M\xfcller\n"
     document = decode(data, "known_hosts", lenient=True)
     assert document.encode(document.text) == data
