@@ -2,13 +2,13 @@
 newer.
 
 Nothing is installed for it. The controller starts `COMMAND` on the node and sends `payload()`, the text of this package's
-modules; they exist only in that process's memory.
+modules and of the few that they import; they exist only in that process's memory.
 
     controller                                   node
     COMMAND, by sudo                   ──▶
                                        ◀──       picluster ready
     the payload: its length in a line,
-    then as many bytes                 ──▶       `module_loader` provides the modules, `program` reads requests
+    then as many bytes                 ──▶       `standalone_loader` provides the modules, `program` reads requests
     {"do": "facts", "question": {…}}   ──▶
                                        ◀──       {"kind": "facts", "facts": {…}}
                                        ◀──       {"kind": "end"}
@@ -39,7 +39,7 @@ __all__ = ["COMMAND", "payload"]
 BOOT = (
     "import gc,json,os,sys,zlib;gc.disable();i=sys.stdin.buffer;"
     'print("picluster ready",flush=True);s=json.loads(zlib.decompress(i.read(int(i.readline()))));'
-    'exec(s["picluster.provision.remote.module_loader"]);arrive(s);'
+    'exec(s["picluster.provision.software.standalone_loader"]);sys.meta_path.insert(0,ModuleFinder(s,{}));'
     "import picluster.provision.remote.program as p;os._exit(p.main(i,sys.stdout.buffer))"
 )
 """One line without single quotes. The process is short and flushes its output, so it skips garbage collection and cleanup,
@@ -61,14 +61,11 @@ COMMENT = re.compile(r"(^ *|  )# [^\n\"']*$", re.MULTILINE)
 def payload() -> bytes:
     """Return this package's modules for sending to a node, as compressed JSON that maps each name to its source. Docstrings
     and comments are blanked, so that line numbers stay the same."""
+    from picluster.provision.software.standalone import LOADER, collect_sources  # noqa: PLC0415  daemons load this package
+
     package = Path(__file__).parent
-    sources = {
-        ".".join((__name__, *path.relative_to(package).with_suffix("").parts)): _strip_documentation(
-            path.read_text(encoding="utf-8")
-        )
-        for path in sorted(package.rglob("*.py"))
-        if path.stem != "__init__"
-    }
+    modules = (".".join((__name__, *path.relative_to(package).with_suffix("").parts)) for path in package.rglob("[!_]*.py"))
+    sources = {name: _strip_documentation(source) for name, source in sorted(collect_sources(LOADER, *modules).items())}
     return zlib.compress(json.dumps(sources).encode())
 
 

@@ -30,10 +30,10 @@ def build_standalone_program(entry: str) -> str:
     return f"{SHEBANG}\n# Installed by picluster, which replaces it.\n{_read_source(LOADER)}\n\n{call}\n"
 
 
-def collect_sources(entry: str) -> dict[str, str]:
-    """Return the text of the module and of all that it imports from picluster, also inside functions."""
+def collect_sources(*entries: str) -> dict[str, str]:
+    """Return the text of the modules and of all that they import from picluster, also inside functions."""
     sources: dict[str, str] = {}
-    pending = [entry]
+    pending = list(entries)
     while pending:
         name = pending.pop()
         if name in sources or not _locate(name).is_file():

@@ -1,8 +1,10 @@
 """Runs a program whose modules are in its own file. `picluster.provision.software.standalone` puts this text before them.
 
 Compiling takes several times as long as a whole run. So the first run after a boot keeps the bytecode in memory, where a
-power cut cannot damage it.
+power cut cannot damage it. `picluster.provision.remote` uses the importer too, so this has to run on Python 3.9.
 """
+
+from __future__ import annotations
 
 import marshal
 import os
@@ -13,7 +15,8 @@ BYTECODE = "/run/picluster-bytecode"
 
 
 class ModuleFinder:
-    """Imports the program's modules (PEP 451). The packages above them are empty."""
+    """Imports the program's modules (PEP 451). The packages above them are empty. It goes first in `sys.meta_path`, so
+    that an installed picluster of another version is not used."""
 
     def __init__(self, sources: dict[str, str], bytecode: dict[str, bytes]) -> None:
         self._sources = sources

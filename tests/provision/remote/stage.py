@@ -19,13 +19,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
-from picluster.provision import remote
+import picluster
 from picluster.provision.remote import COMMAND, payload
 from picluster.provision.remote.apply import STEP_FUNCTIONS
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.units import reload_systemd_if_needed
+from picluster.provision.software.standalone import LOADER
 from picluster.provision.steps import Blob, Step, encode_step
 from tests.support.python import SHEBANG
 
@@ -256,14 +257,14 @@ def everything(root: Path) -> dict[str, object]:
 
 
 FILE_LOADER = f"""
-def arrive(_sources):
-    sys.dont_write_bytecode = {sys.dont_write_bytecode}
-    for name in ("picluster", "picluster.provision", "picluster.provision.remote"):
-        sys.modules[name] = type(sys)(name)
-        sys.modules[name].__path__ = []
-    sys.modules[name].__path__ = {list(remote.__path__)!r}
+sys.dont_write_bytecode = {sys.dont_write_bytecode}
+for name in ("picluster", "picluster.core", "picluster.core.portable", "picluster.provision", "picluster.provision.remote"):
+    sys.modules[name] = type(sys)(name)
+    sys.modules[name].__path__ = [os.path.join({str(Path(picluster.__file__).parents[1])!r}, *name.split("."))]
+def ModuleFinder(*_):
+    return sys.meta_path[-1]
 """
-FROM_FILES = zlib.compress(json.dumps({"picluster.provision.remote.module_loader": FILE_LOADER}).encode())
+FROM_FILES = zlib.compress(json.dumps({LOADER: FILE_LOADER}).encode())
 """In place of the payload, which every session has to compile anew."""
 
 

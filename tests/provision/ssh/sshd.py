@@ -88,7 +88,7 @@ def blobs():
 print("some greeting of the login shell")
 print("picluster ready", flush=True)
 sources = json.loads(zlib.decompress(heard.read(int(heard.readline()))))
-assert "picluster.provision.remote.module_loader" in sources
+assert "picluster.provision.remote.program" in sources
 for line in heard:
     request = json.loads(line)
     if request["do"] == "facts":
