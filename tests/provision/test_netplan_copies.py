@@ -72,7 +72,7 @@ def test_a_copy_that_fails_does_not_bring_deleted_files_back(tmp_path):
     pi = Pi(tmp_path)
     pi.run("before")
     pi.write({"new.yaml": "new\n"})
-    (tmp_path / "copies/new.yaml.new").symlink_to(tmp_path / "missing/file")
+    (tmp_path / "copies/new.yaml.new").mkdir()
     with pytest.raises(subprocess.CalledProcessError):
         pi.run("after")
     pi.write({"new.yaml": None, "90-NM-cable.yaml": None})

@@ -154,7 +154,7 @@ def test_it_is_created_without_a_layer_too(app):
 def test_cp_can_tell_the_layer_from_the_disposable_directories(app):
     app.podman.script.write(f"{DISPOSABLE[1:]}/app", "/data/db\n")
     rows = [line.split() for line in app.run("cat /proc/mounts").splitlines()]
-    assert [row[1] for row in rows if LAYER_OPTION.decode() in row[3].split(",")] == ["/"]
+    assert [row[1] for row in rows if LAYER_OPTION in row[3].split(",")] == ["/"]
 
 
 def test_no_link_leads_out_of_the_container(app):

@@ -12,7 +12,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 
 NAME = "history.jsonl"
 PREVIOUS_NAME = "history.1.jsonl"
@@ -54,4 +54,4 @@ class HistoryFile:
             file.write(lines)
             os.fsync(descriptor)
         if is_new:
-            sync_directory_entries(self._file.parent)
+            sync_directory(self._file.parent)

@@ -16,6 +16,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from picluster.core.model.executor_messages import Extend, Hold, ServiceLease
+from picluster.core.portable.atomic import write_atomically
 
 FILE_NAME = "service-leases"
 """The name of the record in the agent's run directory."""
@@ -90,8 +91,4 @@ class LeaseRecord:
 
     def _write_file(self) -> None:
         """Replace the file atomically with the lines of all leases. Raises OSError."""
-        temporary_path = f"{self._path}.new"
-        descriptor = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write("".join(self._lines.values()).encode())
-        os.replace(temporary_path, self._path)  # noqa: PTH105  at each renewal, where pathlib would cost as much as the write
+        write_atomically(self._path, "".join(self._lines.values()).encode(), 0o600)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from picluster.core.app_marks import MARK_LINE, AppMark, parse_marks
 from picluster.core.model.services import ServiceOrder
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import write_atomically
 from picluster.failover.system.boot_state import format_service_orders, parse_service_orders
 
 RETRY_S = 5.0
@@ -93,4 +93,4 @@ class OrderFile:
         """Replace the file with these entries. Raises OSError."""
         lines = format_service_orders(entry for entry in entries if isinstance(entry, ServiceOrder))
         lines += [entry.line for entry in entries if isinstance(entry, AppMark)]
-        write_durably(self._path, "\n".join([self._cluster, *sorted(lines), ""]).encode())
+        write_atomically(self._path, "\n".join([self._cluster, *sorted(lines), ""]).encode(), 0o600, durable=True)

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.services import ServiceOrder
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, name_command_lock, name_work_lock
 
 
@@ -35,9 +36,7 @@ class StopLockFiles:
     def store_orders(self, orders: Collection[ServiceOrder]) -> None:
         self._folder.mkdir(exist_ok=True)
         self._folder.chmod(0o750)
-        new_file = self._orders_file.with_suffix(".new")
-        new_file.write_text(json.dumps(to_plain(tuple(orders))), encoding="ascii")
-        new_file.replace(self._orders_file)
+        write_atomically(self._orders_file, json.dumps(to_plain(tuple(orders))).encode())
         for path in (path for order in orders for path in self._locate_locks(order)):
             path.touch()
             path.chmod(0o640)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import json
+import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -13,7 +14,7 @@ from picluster.backup.places import CLUSTER_FILES, ENVIRONMENT
 from picluster.backup.versions import PlaceRecord, Record, read_records
 from picluster.core.model.backup import BACKUP_RECORDS_PATH, SHARED_BACKUP_RECORDS_PATH
 from picluster.core.model.serialization import to_plain
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import open_replacement, write_atomically
 from picluster.errors import BackupError
 
 CIPHER_BLOCK_BYTES = 16
@@ -62,20 +63,23 @@ class Records:
             fcntl.flock(lock, fcntl.LOCK_EX)
             places = {f"@{place}": entry for place, entry in self.read_places().items()}
             records: dict[str, Any] = {**self.read_all(), **places, key: record}
-            write_durably(self._path, json.dumps({name: to_plain(entry) for name, entry in records.items()}).encode())
+            write_atomically(
+                self._path,
+                json.dumps({name: to_plain(entry) for name, entry in records.items()}).encode(),
+                0o600,
+                durable=True,
+            )
             if self._path == Path(BACKUP_RECORDS_PATH):
                 _copy_for_companion(self._path, Path(SHARED_BACKUP_RECORDS_PATH))
 
 
 def _copy_for_companion(records: Path, shared: Path) -> None:
     """Copy the records for the companion, as its unit does at each start. Raises OSError."""
-    temporary_path = shared.with_suffix(".new")
-    temporary_path.touch(0o600)
-    temporary_path.write_bytes(records.read_bytes())
-    with suppress(LookupError):  # without that group there is no companion
-        shutil.chown(temporary_path, group="picluster")
-    temporary_path.chmod(0o640)
-    temporary_path.replace(shared)
+    with open_replacement(shared, 0o600) as file:
+        file.write(records.read_bytes())
+        with suppress(LookupError):  # without that group there is no companion
+            shutil.chown(file.fileno(), group="picluster")
+        os.fchmod(file.fileno(), 0o640)
 
 
 def list_cluster_files(first_part: Path = Path(CLUSTER_FILES)) -> list[str]:

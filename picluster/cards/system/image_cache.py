@@ -24,8 +24,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.cards.cache_metadata import CacheRecord
+from picluster.core.portable.atomic import sync_directory, write_atomically
 from picluster.core.portable.descriptors import lock, open_file
-from picluster.core.system.files import sync_directory_entries
 from picluster.core.system.sudo_user import find_user_home
 from picluster.core.system.user_cache import locate_cache
 from picluster.errors import ImageError
@@ -84,7 +84,7 @@ class PartFile:
             os.fsync(self._descriptor)
             # The record first: it only applies to this file, and is useless without it.
             status = os.fstat(self._descriptor)
-            _write_atomically(_record_path(path), record.to_json(mtime_ns=status.st_mtime_ns).encode())
+            _write_shared_file(_record_path(path), record.to_json(mtime_ns=status.st_mtime_ns).encode())
         return self.finish(record.name)
 
     def finish(self, name: str) -> Path:
@@ -97,7 +97,7 @@ class PartFile:
             os.fsync(self._descriptor)
             self.path.replace(path)
             self._mark_path.unlink(missing_ok=True)
-            sync_directory_entries(path.parent)
+            sync_directory(path.parent)
         return path
 
     def set_aside(self) -> Path:
@@ -169,7 +169,7 @@ class ImageCache:
         """Record that an existing file in the cache has passed its check."""
         path = self.path(record.name)
         with _translate_write_errors(path):
-            _write_atomically(_record_path(path), record.to_json(mtime_ns=path.stat().st_mtime_ns).encode())
+            _write_shared_file(_record_path(path), record.to_json(mtime_ns=path.stat().st_mtime_ns).encode())
 
     def set_aside(self, name: str) -> Path:
         """Rename a cached file that failed its check, delete its record, and return its new path."""
@@ -182,7 +182,7 @@ class ImageCache:
         self._create_directory()
         with _translate_write_errors(self.directory):
             self._list_path(url).parent.mkdir(mode=PRIVATE, exist_ok=True)
-            _write_atomically(self._list_path(url), data)
+            _write_shared_file(self._list_path(url), data)
 
     def read_stored_list(self, url: str) -> tuple[bytes, float] | None:
         """Return the stored list of images of this URL and the time of its download in seconds since 1970, or None."""
@@ -239,14 +239,9 @@ def _set_aside(path: Path, new_path: Path) -> Path:
     return new_path
 
 
-def _write_atomically(path: Path, data: bytes) -> None:
+def _write_shared_file(path: Path, data: bytes) -> None:
     """Replace a file's content in one step, since other processes may be reading it."""
-    temporary_path = path.with_name(f".{secrets.token_hex(4)}.{path.name}")
-    try:
-        temporary_path.write_bytes(data)
-        temporary_path.replace(path)
-    finally:
-        temporary_path.unlink(missing_ok=True)
+    write_atomically(path, data, draft=path.with_name(f".{secrets.token_hex(4)}.{path.name}"))
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Opens, locks, reads and syncs files by their descriptors. All functions raise OSError."""
+"""Opens, locks and reads files by their descriptors. All functions raise OSError."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ RETRY_S = 0.1
 REPLACE_TRIES = 20
 
 
-def open_file(path: Path, flags: int, mode: int = 0o666) -> int:
+def open_file(path: Path | str, flags: int, mode: int = 0o666) -> int:
     """Open a file as `os.open` does on POSIX, also on Windows: line ends are not translated, the mode decides whether others
     may read a new file, and the file can be renamed while it is open."""
     if sys.platform == "win32":
-        return windows_security.open_file(path, flags, private=not mode & OPEN_TO_OTHERS)
+        return windows_security.open_file(Path(path), flags, private=not mode & OPEN_TO_OTHERS)
     return os.open(path, flags, mode)
 
 
@@ -54,25 +54,15 @@ def link_new(finished: Path, path: Path) -> None:
         path.hardlink_to(finished)
 
 
-def replace(finished: Path, path: Path) -> None:
+def replace(finished: str, path: str) -> None:
     """Rename the finished file over `path`. Retry on Windows, which refuses while a program such as a virus scanner has the
     file open."""
     for _ in range(REPLACE_TRIES if sys.platform == "win32" else 0):
         with suppress(PermissionError):
-            finished.replace(path)
+            Path(finished).replace(path)
             return
         time.sleep(RETRY_S)
-    finished.replace(path)
-
-
-def sync_directory(directory: Path) -> None:
-    """Flush the directory's entries to the disk. Windows has no call for that."""
-    if sys.platform != "win32":
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+    Path(finished).replace(path)
 
 
 def lock(descriptor: int, *, wait: bool = False) -> bool:

@@ -11,6 +11,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from picluster.core.mount_table import OWN_MOUNTS, MountEntry, parse_mount
+
 NAMESPACE = Path("/proc/self/ns/mnt")
 
 
@@ -23,7 +25,7 @@ class Mount(NamedTuple):
 
 
 class MountTable:
-    def __init__(self, path: str = "/proc/self/mountinfo") -> None:
+    def __init__(self, path: str = OWN_MOUNTS) -> None:
         self._path = Path(path)
         self._lock = threading.Lock()
         self._opened_in = (0, 0)
@@ -34,9 +36,8 @@ class MountTable:
         self._begun_checks = 0
         self._last_complete_check = 0
 
-    def find_fields(self, point: str) -> list[str] | None:
-        """Return the fields of the mountinfo line for this mount point, or None. Read the table again first if it has
-        changed.
+    def find(self, point: str) -> MountEntry | None:
+        """Return the uppermost mount at this point, or None. Read the table again first if it has changed.
 
         Threads that wait together share one check, if that began after their calls. While many containers start, each
         thread would otherwise find a change, and read the table anew.
@@ -48,7 +49,7 @@ class MountTable:
                 self._read_if_changed()
                 self._last_complete_check = self._begun_checks
             line = self._lines.get(_escape(point))
-        return None if line is None else os.fsdecode(line).split(" ")
+        return None if line is None else _parse_line(line)
 
     def _read_if_changed(self) -> None:
         """Read the table again after a change, and in a new process or mount namespace. Its file stays open."""
@@ -71,13 +72,18 @@ def mount_at(path: Path) -> Mount | None:
 
     `Path.is_mount` would miss a bind mount from the same file system. Raises OSError.
     """
-    fields = _TABLE.find_fields(str(path)) or _TABLE.find_fields(os.path.realpath(path))
-    return None if fields is None else _build_mount(fields[2], fields[3], fields[fields.index("-") + 2])
+    entry = _TABLE.find(str(path)) or _TABLE.find(os.path.realpath(path))
+    return None if entry is None else _build_mount(entry.device, entry.root, entry.source)
+
+
+@lru_cache(maxsize=256)
+def _parse_line(line: bytes) -> MountEntry:
+    return parse_mount(os.fsdecode(line))
 
 
 @lru_cache(maxsize=256)
 def _build_mount(device: str, root: str, source: str) -> Mount:
-    return Mount(device, Path(_unescape(root)), Path(_unescape(source)))
+    return Mount(device, Path(root), Path(source))
 
 
 def _has_changed(table: BinaryIO) -> bool:
@@ -91,7 +97,3 @@ def _has_changed(table: BinaryIO) -> bool:
 def _escape(point: str) -> bytes:
     """Return a mount point as the kernel writes it (fs/proc_namespace.c)."""
     return re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % match[0][0], os.fsencode(point))
-
-
-def _unescape(field: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field)

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING
 
 from picluster.core.model.services import ORDERS_FILE_NAME, MaintenanceOrder, ServiceOrder
 from picluster.core.model.timing import LONGEST_LEASE_MS
+from picluster.core.portable.atomic import write_atomically
 
 if TYPE_CHECKING:  # the companion does not need the ports
     from picluster.core.interfaces import Clock
@@ -80,11 +81,11 @@ class FileBootRecord:
         longest_us = max(terms_us.values())
         # In this order: after a crash in between the longer term counts for all addresses, which is safe.
         if longest_us != self._longest_us:
-            _replace_file(self._file, f"{self._boot_id} {longest_us}\n")
+            write_atomically(self._file, f"{self._boot_id} {longest_us}\n".encode())
             self._longest_us = longest_us
         if terms_us.keys() != {""}:
             lines = [f"{address_term_us} {name}".rstrip() for name, address_term_us in terms_us.items()]
-            _replace_file(self._terms_file, "\n".join([self._boot_id, *lines, ""]))
+            write_atomically(self._terms_file, "\n".join([self._boot_id, *lines, ""]).encode())
         self._terms_us = terms_us
 
     def standby(self) -> bool:
@@ -98,7 +99,7 @@ class FileBootRecord:
     def remember_standby(self, standby: bool) -> None:
         """Record for this boot whether the node is on standby. Raises OSError if that fails."""
         if standby:
-            _replace_file(self._standby_file, f"{self._boot_id}\n")
+            write_atomically(self._standby_file, f"{self._boot_id}\n".encode())
         else:
             self._standby_file.unlink(missing_ok=True)
 
@@ -113,8 +114,10 @@ class FileBootRecord:
         """Replace the recorded orders to stop or start services. Raises OSError if they cannot be written."""
         all_orders = tuple(orders)
         brief_stops = (order for order in all_orders if order.stopped and not order.lasting)
-        _replace_file(self._brief_stops_file, "\n".join([self._boot_id, *format_service_orders(brief_stops), ""]))
-        _replace_file(self._orders_file, "\n".join([self._boot_id, *format_service_orders(all_orders), ""]))
+        write_atomically(
+            self._brief_stops_file, "\n".join([self._boot_id, *format_service_orders(brief_stops), ""]).encode()
+        )
+        write_atomically(self._orders_file, "\n".join([self._boot_id, *format_service_orders(all_orders), ""]).encode())
 
     def _read_orders(self, file: Path) -> tuple[ServiceOrder, ...]:
         """Return the service orders in a file; none if it is unreadable or from another boot."""
@@ -142,7 +145,7 @@ class FileBootRecord:
         """Replace the recorded maintenance orders. Raises OSError if they cannot be written."""
         now_s = self._now_s()
         lines = [f"{order.number} {'on' if order.on else 'off'} {now_s - order.for_s} {order.node}" for order in orders]
-        _replace_file(self._maintenance_file, "\n".join([self._boot_id, *lines, ""]))
+        write_atomically(self._maintenance_file, "\n".join([self._boot_id, *lines, ""]).encode())
 
     def _now_s(self) -> int:
         return self._clock.now_ns() // 1_000_000_000
@@ -194,13 +197,6 @@ def parse_service_orders(lines: Iterable[str]) -> tuple[ServiceOrder, ...]:
         number, state, service = line.split()
         orders.append(ServiceOrder(service, int(number), stopped=state == "stopped", lasting=state == "stopped"))
     return tuple(orders)
-
-
-def _replace_file(file: Path, text: str) -> None:
-    """Replace the file's content atomically, without syncing it to the disk."""
-    new_file = file.with_suffix(".new")
-    new_file.write_text(text, encoding="utf-8")
-    new_file.replace(file)
 
 
 def read_kernel_boot_id() -> str:

@@ -18,6 +18,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.portable.atomic import write_atomically
 
 FileStats = Mapping[str, tuple[int, int]]
 """Size and time of files, by their paths."""
@@ -102,13 +103,10 @@ class Record:
         """Drop the pieces that made no files from the record's file, so that they run again. This is for a job that is all
         done."""
         pieces_with_files = [piece for piece in self._finished.values() if piece.results]
-        new_file = self._file.with_suffix(".part")
         with suppress(OSError):
             if pieces_with_files:
-                with new_file.open("wb") as file:
-                    os.fchmod(file.fileno(), 0o600)
-                    file.write(b"".join(json.dumps(asdict(piece)).encode() + b"\n" for piece in pieces_with_files))
-                new_file.replace(self._file)
+                lines = b"".join(json.dumps(asdict(piece)).encode() + b"\n" for piece in pieces_with_files)
+                write_atomically(self._file, lines, 0o600)
             else:
                 self._file.unlink(missing_ok=True)
 

@@ -21,6 +21,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.atomic import open_replacement
 from picluster.core.portable.processes import start, wait_for_exit
 from picluster.errors import PiclusterError
 from picluster.jobs.system.runs import Piece
@@ -102,12 +103,12 @@ class Parallel:
         """
         if slots == self._slots:
             return
-        new_file = self._jobs_file.with_suffix(".new")
-        new_file.write_text(str(slots))
         last_mtime = self._jobs_file.stat().st_mtime if self._jobs_file.exists() else 0
         mtime = max(time.time(), last_mtime + 1)
-        os.utime(new_file, (mtime, mtime))
-        new_file.replace(self._jobs_file)
+        with open_replacement(self._jobs_file) as file:
+            file.write(str(slots).encode())
+            file.flush()
+            os.utime(file.fileno(), (mtime, mtime))
         self._slots = slots
 
     def read_output(self, timeout_s: float) -> tuple[bytes, bytes] | None:

@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.errors import LabError
 
 JOIN_SCRIPT = """
@@ -29,7 +30,6 @@ while [ "$1" != -- ]; do echo $$ >"$1" || exit 1; shift; done
 shift; exec "$program" "$@"
 """
 """A script for `sh -c` that joins the given groups and then executes the program."""
-MOUNTS = Path("/proc/self/mountinfo")
 OWN_GROUPS_FILE = Path("/proc/self/cgroup")
 PREFIX = "picluster-lab-"
 NO_MEMORY_CONTROLLER = "this system does not delegate the cgroup memory controller"
@@ -239,13 +239,11 @@ def _find_own_group_directories() -> list[Path]:
     """Return the directories of this process's control groups, version 2 first. Raises OSError if there is no version 2."""
     own_groups = dict(_read_own_groups())
     directories: dict[str, Path] = {}
-    for line in MOUNTS.read_text(encoding="utf-8").splitlines():
-        fields, _, rest = line.partition(" - ")
-        kind, _, options = rest.split(" ", 2)
-        controllers = {"cgroup2": [""], "cgroup": options.split(",")}.get(kind, [])
+    for mount in parse_mounts(Path(OWN_MOUNTS).read_text(encoding="utf-8")):
+        controllers = {"cgroup2": [""], "cgroup": mount.options}.get(mount.kind, [])
         for name in {"", "name=systemd", "memory", "blkio", "cpu"}.intersection(controllers):
             if name in own_groups:
-                directories.setdefault(name, Path(fields.split(" ")[4]) / own_groups[name])
+                directories.setdefault(name, Path(mount.point) / own_groups[name])
     if "" not in directories:
         raise OSError(0, "there is no cgroup v2 hierarchy")
     return [directories.pop(""), *directories.values()]

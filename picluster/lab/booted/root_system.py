@@ -27,6 +27,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.core.system.user_cache import locate_cache
 from picluster.errors import LabError
 from picluster.lab.booted import apt_repository
@@ -97,7 +98,6 @@ DOWNLOAD = (
 )
 EXCLUDED_PATHS = ("/usr/share/doc/*", "/usr/share/locale/*", "/usr/share/man/*")
 CACHE = Path("/var/cache")
-MOUNTS = Path("/proc/self/mountinfo")
 ERROR_TAIL_LINES = 8
 
 
@@ -214,17 +214,15 @@ def _build_root_system(target: Path, system: System, emit: Callable[[str], None]
 def _remove_unfinished(unfinished: Path) -> None:
     """Remove an unfinished root system. Raises LabError where something is mounted in it: that belongs to this machine, and
     its content would be deleted, too."""
-    mounts = find_mounts_below(unfinished.resolve(), MOUNTS.read_text(encoding="utf-8"))
+    mounts = find_mounts_below(unfinished.resolve(), Path(OWN_MOUNTS).read_text(encoding="utf-8"))
     if mounts:
         raise LabError(f"cannot delete {unfinished} because something is mounted in it. Run: umount {' '.join(mounts)}")
     shutil.rmtree(unfinished, ignore_errors=True)
 
 
 def find_mounts_below(directory: Path, mountinfo: str) -> list[str]:
-    """Return the mount points below the directory, the latest first, from the text of the kernel's mountinfo (man 5
-    proc)."""
-    mount_points = [line.split(" ")[4] for line in mountinfo.splitlines()]
-    return [mount_point for mount_point in reversed(mount_points) if Path(mount_point).is_relative_to(directory)]
+    """Return the mount points below the directory, the latest first."""
+    return [mount.point for mount in reversed(parse_mounts(mountinfo)) if Path(mount.point).is_relative_to(directory)]
 
 
 def _build_mmdebstrap_command(target: Path, system: System) -> Sequence[str]:

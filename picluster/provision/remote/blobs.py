@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.atomic import open_replacement
 from picluster.provision.remote.failure import Failure, build_write_failure
 
 MOST_CHECKED_BYTES = 50_000_000
@@ -27,21 +28,16 @@ def store_blob(directory: Path, digest: str, chunks: Iterator[bytes]) -> None:
 
     `chunks` yields the content, and `digest` is its expected SHA-256. No partial file is left in `directory`.
     """
-    partial_file = directory / f"{digest[:64]}.part"
     hasher = hashlib.sha256()
     try:
-        with partial_file.open("wb") as file:
+        with open_replacement(directory / digest, draft=directory / f"{digest[:64]}.part") as file:
             for chunk in chunks:
                 hasher.update(chunk)
                 file.write(chunk)
             if file.tell() > MOST_CHECKED_BYTES:
                 file.flush()
                 os.fsync(file.fileno())
-        if hasher.hexdigest() != digest:
-            raise Failure(f"the data sent as {digest[:12]} has the wrong digest; run this again")
-        partial_file.replace(directory / digest)
+            if hasher.hexdigest() != digest:
+                raise Failure(f"the data sent as {digest[:12]} has the wrong digest; run this again")
     except OSError as error:
         raise build_write_failure(str(directory), error) from error
-    finally:
-        with suppress(OSError):
-            partial_file.unlink()

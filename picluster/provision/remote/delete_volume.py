@@ -11,6 +11,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.edits.folders import forget_folder
 from picluster.provision.remote.edits.places import (
     RECORDS,
@@ -23,7 +25,6 @@ from picluster.provision.remote.edits.places import (
 )
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.manifest import sync_folder
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
@@ -93,7 +94,7 @@ def _delete_image_files(node: Node, folder: Path, name: str) -> None:
         if file.exists():
             _detach_image_file(node, file, name)
             file.unlink()
-            sync_folder(folder)
+            sync_directory(folder)
 
 
 def _delete_on_disk(node: Node, name: str, device: str) -> None:
@@ -102,9 +103,9 @@ def _delete_on_disk(node: Node, name: str, device: str) -> None:
     with mount_temporarily(node, device, "noatime") as disk:
         _delete_image_files(node, disk, name)
         volume_mount = str(node.locate(f"{VOLUMES_ROOT}/{name}.disk"))
-        for source, root, mount_point in reversed(_list_mounts(node)):
-            if mount_point == volume_mount or (source == device and f"{root}/".startswith(f"/{name}/")):
-                node.commands.run("umount", mount_point)
+        for mount in reversed(parse_mounts(node.read_text(OWN_MOUNTS))):
+            if mount.point == volume_mount or (mount.source == device and f"{mount.root}/".startswith(f"/{name}/")):
+                node.commands.run("umount", mount.point)
         paths = [line.partition(" path ")[2] for line in node.commands.run("btrfs", "subvolume", "list", str(disk))]
         if subvolumes := sorted((str(disk / path) for path in paths if f"{path}/".startswith(f"{name}/")), reverse=True):
             node.commands.run("btrfs", "subvolume", "delete", "--commit-after", *subvolumes)
@@ -115,7 +116,8 @@ def _detach_image_file(node: Node, file: Path, name: str) -> None:
     removed with its last volume could not do that. Raises Failure if the file stays in use."""
     for loop in _list_loop_devices(node, file):
         mirrors = [f"/dev/{holder.name}" for holder in node.locate(f"/sys/block/{Path(loop).name}/holders").glob("drbd*")]
-        for device in {source for source, _, _ in _list_mounts(node)}.intersection((loop, *mirrors)):
+        sources = {mount.source for mount in parse_mounts(node.read_text(OWN_MOUNTS))}
+        for device in sources.intersection((loop, *mirrors)):
             node.commands.run("umount", "--all-targets", device)
         if mirrors:
             node.commands.run("drbdsetup", "down", name)
@@ -126,13 +128,6 @@ def _detach_image_file(node: Node, file: Path, name: str) -> None:
         if time.monotonic() > deadline_s:
             raise Failure(f"{file.name} is still in use. Reboot this node, then run this again")
         time.sleep(0.1)
-
-
-def _list_mounts(node: Node) -> list[tuple[str, str, str]]:
-    """Return each mount's device, the directory of the file system that it shows, and its mount point (man 5
-    proc_pid_mountinfo)."""
-    lines = (line.split(" ") for line in node.read_text("/proc/self/mountinfo").splitlines())
-    return [(fields[-2], fields[3], fields[4].replace("\\040", " ")) for fields in lines]
 
 
 def _list_loop_devices(node: Node, file: Path) -> list[str]:

@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.node import STATE, Node
 
@@ -108,7 +109,7 @@ class Manifest:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
-        sync_folder(folder)
+        sync_directory(folder)
         return name
 
     def _append_lines(self, lines: bytes) -> None:
@@ -122,7 +123,7 @@ class Manifest:
             file.flush()
             os.fsync(file.fileno())
         if is_new:
-            sync_folder(parent)
+            sync_directory(parent)
         self._length += len(lines)
 
     def _read_complete_lines(self) -> bytes:
@@ -140,17 +141,8 @@ def ensure_state_directory(node: Node, name: str) -> Path:
     for directory in (node.locate(STATE), node.state_path(name)):
         if not directory.is_dir():
             directory.mkdir(mode=0o700, parents=True)
-            sync_folder(directory.parent)
+            sync_directory(directory.parent)
     return directory
-
-
-def sync_folder(directory: Path) -> None:
-    """Sync the directory, so that the names in it are on the disk."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _key_of(entry: Entry) -> tuple[str, str]:

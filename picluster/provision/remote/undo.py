@@ -14,9 +14,10 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.manifest import Entry, sync_folder
+from picluster.provision.remote.manifest import Entry
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
 from picluster.provision.remote.step_context import StepContext
@@ -128,7 +129,7 @@ def _delete_state(context: StepContext) -> bool:
     """Delete the manifest, and then all of /var/lib/picluster. Returns True, or raises Failure."""
     try:
         context.node.state_path("manifest.jsonl").unlink(missing_ok=True)
-        sync_folder(context.node.locate(STATE))
+        sync_directory(context.node.locate(STATE))
         shutil.rmtree(context.node.locate(STATE))
     except OSError as error:
         raise Failure(f"{STATE} cannot be removed: {error.strerror}") from error

@@ -12,6 +12,7 @@ import stat
 from contextlib import ExitStack, suppress
 from typing import Any
 
+from picluster.core.portable.atomic import open_replacement
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
@@ -74,18 +75,11 @@ def _read_and_replace(folder_descriptor: int, name: str, request: dict[str, Any]
     if "content" in request:
         if request["expected"] != (None if old_content is None else hashlib.sha256(old_content).hexdigest()):
             raise Failure(f"{name} was changed on the node in the meantime")
-        temporary_name = f".picluster-{os.getpid()}"
-        try:
-            descriptor = os.open(temporary_name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder_descriptor)
-            with open(descriptor, "wb") as new_file:  # noqa: PTH123
-                new_file.write(base64.b64decode(request["content"]))
-                new_file.flush()
-                os.fchown(new_file.fileno(), status.st_uid, status.st_gid)
-                os.fchmod(new_file.fileno(), mode)
-                os.fsync(new_file.fileno())
-            os.replace(temporary_name, name, src_dir_fd=folder_descriptor, dst_dir_fd=folder_descriptor)
-            os.fsync(folder_descriptor)
-        finally:
-            with suppress(FileNotFoundError):
-                os.unlink(temporary_name, dir_fd=folder_descriptor)
+        folder = f"/proc/self/fd/{folder_descriptor}"  # the open folder, wherever its path leads by now
+        with open_replacement(
+            f"{folder}/{name}", 0o600, durable=True, draft=f"{folder}/.picluster-{os.getpid()}"
+        ) as new_file:
+            new_file.write(base64.b64decode(request["content"]))
+            os.fchown(new_file.fileno(), status.st_uid, status.st_gid)
+            os.fchmod(new_file.fileno(), mode)
     return None if old_content is None else base64.b64encode(old_content).decode()

@@ -26,6 +26,7 @@ from importlib import metadata
 from pathlib import Path
 
 import picluster
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.system.user_cache import locate_cache
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts
@@ -300,11 +301,8 @@ def _cache_wheel(cache: Path, wheel: Blob) -> None:
     temporary_file = cache / f".{wheel.name}.{secrets.token_hex(4)}"
     try:
         cache.mkdir(parents=True, exist_ok=True, mode=0o700)
-        temporary_file.write_bytes(wheel.data)
-        temporary_file.replace(cache / wheel.name)
+        write_atomically(cache / wheel.name, wheel.data, draft=temporary_file)
     except OSError as error:
-        with suppress(OSError):
-            temporary_file.unlink()
         raise ProvisionError(f"wheels cannot be cached: {error}. Set XDG_CACHE_HOME to another directory") from error
 
 

@@ -21,6 +21,7 @@ from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import Answer, Drain, Guard, Hold, Leave, Request, Task
 from picluster.core.model.services import drain_unit
+from picluster.core.portable.atomic import write_atomically
 from picluster.errors import PiclusterError
 from picluster.services.daemon.world import Agent
 
@@ -134,9 +135,7 @@ class AllowedRequests:
     def _write_allowed_units(self) -> None:
         """Replace the file by the units that were allowed so far and those of the inventory. A failure is logged."""
         try:
-            new_file = self._file.with_suffix(".new")
             units = sorted({*self._allowed_units, *self._read_inventory()})
-            new_file.write_text("".join(f"{name} {unit}\n" for name, unit in units), encoding="utf-8")
-            new_file.replace(self._file)
+            write_atomically(self._file, "".join(f"{name} {unit}\n" for name, unit in units).encode())
         except (PiclusterError, OSError, ImportError) as error:
             self._emit(f"cannot read the inventory, so new services are not started: {error}")

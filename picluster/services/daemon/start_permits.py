@@ -13,12 +13,12 @@ that start. So the next executor knows whether it has done its work.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.executor_messages import Task
+from picluster.core.portable.atomic import write_atomically
 from picluster.services.rules.effects import Permit
 
 HUNDREDTH_NS = 10_000_000
@@ -35,10 +35,7 @@ class Permits:
     def write(self, permit: Permit, task: Task) -> None:
         """Replace the service's permit file atomically. Raises OSError, after which the old permit stays."""
         line = " ".join([str(permit.until_ns // HUNDREDTH_NS), str(permit.life_end_ns), task.unit, *task.after])
-        new_file = f"{self._directory}/.{task.name}"
-        with open(new_file, "wb") as file:  # noqa: PTH123  at each renewal, where pathlib would cost as much as the write
-            file.write(f"{line}\n".encode())
-        os.replace(new_file, f"{self._directory}/{task.name}")  # noqa: PTH105  as above
+        write_atomically(f"{self._directory}/{task.name}", f"{line}\n".encode(), draft=f"{self._directory}/.{task.name}")
 
     def note_start(self, service: str, end_note: str | None) -> None:
         """Record that the service was started, with its `end_note` from before. None deletes the record. Raises OSError."""

@@ -12,6 +12,7 @@ from pathlib import Path
 from picluster.agent.companion.agent_client import CACHE_S, AgentClient
 from picluster.agent.requests import Rehearsed, Rehearsing
 from picluster.core.model.services import RehearsalOutcome
+from picluster.core.portable.atomic import write_atomically
 from picluster.errors import ControlError
 from picluster.services.rehearsals.records import PAUSE_S, REQUEST, MachineState, RehearsalRecords
 from picluster.services.rehearsals.schedule import (
@@ -90,9 +91,7 @@ class RehearsalWorker:
         ):
             self._next_request_s = now_s + min(PAUSE_S, 2 ** min(self._fruitless_requests, 10))
             self._fruitless_requests += 1
-            temporary = self._request.with_suffix(".new")
-            temporary.write_text(current_app, encoding="utf-8")
-            temporary.replace(self._request)
+            write_atomically(self._request, current_app.encode())
         self._agent.ask(Rehearsing(current_app, tuple(list_apps_left_to_others(snapshot, self._node))))
         is_report_recent = now_s <= self._reported_s + CACHE_S
         return (

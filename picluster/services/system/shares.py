@@ -52,8 +52,8 @@ class Shares:
         path = PurePosixPath(share)
         kind = ""
         for folder in (*reversed(path.parents[:-1]), path):
-            if fields := self._table.find_fields(str(folder)):
-                kind = fields[fields.index("-") + 1].removeprefix("tmpfs")
+            if mount := self._table.find(str(folder)):
+                kind = mount.kind.removeprefix("tmpfs")
             elif not kind and links_to_follow and os.path.islink(folder):  # noqa: PTH114  it raises nothing
                 target = folder.parent / Path(folder).readlink() / path.relative_to(folder)
                 return self._find_mount_type(os.path.normpath(target), links_to_follow - 1)

@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import write_atomically
 from picluster.volumes.rules.damage import BLOCK_BYTES, CheckRecord, count_data_blocks
 from picluster.volumes.system.btrfs_kernel import call_ioctl
 
@@ -158,7 +158,7 @@ class CheckFile:
 
     def save(self, record: CheckRecord) -> None:
         """Replace the saved outcome of the last damage check. Raises OSError."""
-        write_durably(self._path, json.dumps(to_plain(record)).encode(), 0o644)
+        write_atomically(self._path, json.dumps(to_plain(record)).encode(), 0o644, durable=True)
 
 
 @contextmanager

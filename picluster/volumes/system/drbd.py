@@ -25,7 +25,7 @@ from pathlib import Path
 
 from picluster.core.model.containers import VOLUME_CLIENT, Volume, derive_mirror_number
 from picluster.core.model.volume_space import Space
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 from picluster.core.system.programs import device_of, find_disk, kill_mount_users, run, space_of, unmount
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.rules.mirror import Mirror
@@ -264,7 +264,7 @@ class DrbdDisks:
                 mark.touch()
             else:
                 mark.unlink(missing_ok=True)
-            sync_directory_entries(self._place)
+            sync_directory(self._place)
         except OSError as error:
             raise VolumeError(f"{mark} cannot be written: {error.strerror}") from error
 
@@ -312,7 +312,7 @@ class DrbdDisks:
             raise VolumeError(f"{temporary} cannot be written: {error.strerror}") from error
         finally:
             temporary.unlink(missing_ok=True)
-        sync_directory_entries(file.parent)
+        sync_directory(file.parent)
 
     def _format_and_fill(self, volume: Volume, device: str) -> str:
         """Format a new mirror with ext4, copy the directory at the volume's path into it, and return a description of that

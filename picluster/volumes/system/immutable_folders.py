@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 from picluster.errors import VolumeError
 
 PARENT = "srv"
@@ -41,8 +41,8 @@ def protect(root: Path, name: str) -> bool:
         if not flags & IMMUTABLE:
             note.parent.mkdir(exist_ok=True)
             note.touch()
-            sync_directory_entries(note.parent)
-            sync_directory_entries(note.parent.parent)
+            sync_directory(note.parent)
+            sync_directory(note.parent.parent)
             try:
                 fcntl.ioctl(folder, SET_FLAGS, struct.pack("I", flags | IMMUTABLE))
             except OSError:

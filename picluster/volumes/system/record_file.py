@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.file_format import describe_newer_format
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 from picluster.errors import VolumeError
 from picluster.volumes.rules.record import Record, read_record
 from picluster.volumes.system.reserved_files import exchange_names
@@ -76,9 +76,7 @@ class RecordFile:
     def _store(self, records: dict[str, Record]) -> None:
         """Write all records into the spare file, sync it, and swap it with the main file."""
         content = json.dumps({name: record.plain() for name, record in records.items()}).encode()
-        sync_directory_entries(
-            self._path.parent
-        )  # after an interrupted exchange, the spare may be the file that a power cut leaves
+        sync_directory(self._path.parent)  # after an interrupted exchange, the spare may be the file that a power cut leaves
         with os.fdopen(os.open(self._spare, os.O_RDWR | os.O_CREAT, 0o644), "r+b") as spare:
             old_content = spare.read()
             spare.seek(0)
@@ -94,4 +92,4 @@ class RecordFile:
             if error.errno not in (errno.ENOENT, errno.EINVAL):  # the first write, or a file system such as NFS
                 raise
             self._spare.replace(self._path)
-        sync_directory_entries(self._path.parent)
+        sync_directory(self._path.parent)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.system.small_files import read_small
 from picluster.errors import VolumeError
 from picluster.volumes.system.replicator_request import RUN_PLACE, send_request
@@ -33,10 +34,7 @@ def write_note(volume: str, text: str, run_dir: Path = RUN_DIR) -> None:
     """
     with _WRITING:
         if read_note(volume, run_dir) != text:
-            path = run_dir / f"{volume}.note"
-            temporary = path.with_suffix(".new")
-            temporary.write_text(text, encoding="utf-8")
-            temporary.replace(path)
+            write_atomically(run_dir / f"{volume}.note", text.encode())
 
 
 def read_note(volume: str, run_dir: Path = RUN_DIR) -> str | None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from queue import SimpleQueue
 
 from picluster.core.model.services import slice_of
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.processes import Process, start
 
 
@@ -39,9 +40,7 @@ class StartListFiles:
     def save(self, service: str, content: bytes) -> None:
         """Replace the stored list of the files that a service reads at its start."""
         self._directory.mkdir(exist_ok=True)
-        temporary = self._directory / f".{service}"
-        temporary.write_bytes(content)
-        temporary.replace(self._directory / service)
+        write_atomically(self._directory / service, content, draft=self._directory / f".{service}")
 
     def read_ahead(self, services: Collection[str]) -> None:
         """Read the start files and the newest data of these services into the page cache."""

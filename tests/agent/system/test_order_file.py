@@ -1,6 +1,8 @@
 """The orders on the card, in real files."""
 
+import errno
 import os
+import threading
 from contextlib import closing
 
 import pytest
@@ -35,22 +37,28 @@ def test_a_restart_of_the_agent_makes_no_stop_lasting(tmp_path):
     assert FileBootRecord(tmp_path, Clock(), "boot").service_orders() == orders
 
 
-def test_a_full_card_is_reported_and_tried_again(tmp_path):
-    (tmp_path / "card.new").symlink_to("/dev/full")
+def test_a_full_card_is_reported_and_tried_again(tmp_path, monkeypatch):
+    def refuse(_descriptor):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(os, "fsync", refuse)
     with closing(OrderFile(tmp_path / "card", "house", retry_s=0.01)) as card:
         card.store(ORDERS)
         until(lambda: card.problem == "No space left on device", "the write fails")
         assert not card.stored
-        (tmp_path / "card.new").unlink()
+        monkeypatch.undo()
         until(lambda: card.stored == ORDERS and not card.problem, "they are stored")
 
 
-def test_a_card_that_hangs_holds_up_no_caller(tmp_path):
-    os.mkfifo(tmp_path / "card.new")  # opening it blocks until somebody reads
+def test_a_card_that_hangs_holds_up_no_caller(tmp_path, monkeypatch):
+    answers = threading.Event()
+    monkeypatch.setattr(os, "fsync", lambda _descriptor: answers.wait())
     with closing(OrderFile(tmp_path / "card", "house")) as card:
         card.store(ORDERS)
     assert not card.stored
-    assert "3 stopped home" in (tmp_path / "card.new").read_text()
+    answers.set()
+    until((tmp_path / "card").exists, "the write ends")
+    assert "3 stopped home" in (tmp_path / "card").read_text()
 
 
 @pytest.mark.parametrize(

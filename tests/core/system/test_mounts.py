@@ -32,7 +32,7 @@ def test_waiting_threads_share_the_next_complete_check(tmp_path, monkeypatch, fa
     monkeypatch.setattr(mounts, "NAMESPACE", tmp_path)
     (file := tmp_path / "mountinfo").write_text("")
     table = MountTable(str(file))
-    assert table.find_fields("/data") is None
+    assert table.find("/data") is None
     monkeypatch.setattr(table, "_lock", lock := CountingLock())
     checked_files = []
     answers = []
@@ -41,7 +41,7 @@ def test_waiting_threads_share_the_next_complete_check(tmp_path, monkeypatch, fa
         checked_files.append(open_file)
         if len(checked_files) == 1:  # the mount and the other threads come just after this check
             file.write_text("1 1 0:1 / /data rw - tmpfs none rw\n")
-            answers.extend(pool.submit(table.find_fields, "/data") for _ in range(THREADS))
+            answers.extend(pool.submit(table.find, "/data") for _ in range(THREADS))
             assert all(lock.arrivals.acquire(timeout=PATIENCE_S) for _ in range(THREADS + 1))
             return False
         if len(checked_files) <= 1 + failures:
@@ -50,7 +50,7 @@ def test_waiting_threads_share_the_next_complete_check(tmp_path, monkeypatch, fa
 
     monkeypatch.setattr(mounts, "_has_changed", has_changed)
     with ThreadPoolExecutor(THREADS) as pool:
-        assert table.find_fields("/data") is None
+        assert table.find("/data") is None
     vars(table)["_file"].close()
     assert [answer.result()[4] for answer in answers if not answer.exception()] == ["/data"] * (THREADS - failures)
     assert len(checked_files) == 2 + failures
@@ -69,5 +69,5 @@ def test_the_uppermost_mount_is_found_whatever_its_name(tmp_path, point, written
     lines = (b"%d 1 0:%d / %s rw - tmpfs none rw\n" % (number, number, written) for number in (7, 8))
     (tmp_path / "mountinfo").write_bytes(b"".join(lines))
     table = MountTable(str(tmp_path / "mountinfo"))
-    assert (table.find_fields(point)[2], table.find_fields("/")) == ("0:8", None)
+    assert (table.find(point).device, table.find("/")) == ("0:8", None)
     vars(table)["_file"].close()

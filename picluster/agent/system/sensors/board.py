@@ -17,6 +17,7 @@ from picluster.agent.companion.part_states import PartStates
 from picluster.agent.system.sensors.calls import Calls
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.vitals import JOB_FILES, SECURITY_UPDATES, Vitals
+from picluster.core.mount_table import parse_mounts
 
 Value = TypeVar("Value")
 
@@ -215,11 +216,10 @@ class Sensors:
     def _read_root_mount(self) -> tuple[str, bool]:
         """Return the root file system's device, such as `179:2`, and whether it is read-only itself.
 
-        A service's sandbox may also mount it read-only; that is in another field (man 5 proc_pid_mountinfo), and ignored.
+        A service's sandbox may also mount it read-only, which is ignored.
         """
-        lines = [line.split() for line in read_text(self._proc / "self/mountinfo").splitlines()]
-        fields = next(fields for fields in reversed(lines) if fields[4] == "/")
-        return fields[2], "ro" in fields[-1].split(",")
+        mount = next(reversed(parse_mounts(read_text(self._proc / "self/mountinfo"), "/")))
+        return mount.device, "ro" in mount.options
 
     def _find_root_device(self) -> Path:
         return self._sys / "dev/block" / self._read_root_mount()[0]

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable
 
 from picluster.apps.moves.listings import LIST, Listing, read_listing
 from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.mount_table import unescape_path
 
 RESOLVE_LINKS = r"""for path; do readlink -mz -- "$path" || printf '%s\0' "$path"; done"""
 PRINT_NONEMPTY = r"""for path; do
@@ -49,7 +49,7 @@ def list_tree(host: DockerHost, path: str, without: Collection[str] = (), *, is_
 def read_mount_points(host: DockerHost) -> dict[str, str]:
     """Return the types of file systems by their mount points (man 5 proc_mounts)."""
     lines = (line.split(" ") for line in host.run_script("cat /proc/self/mounts").split("\n") if line)
-    return {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), fields[1]): fields[2] for fields in lines}
+    return {unescape_path(fields[1]): fields[2] for fields in lines}
 
 
 def _run_and_split(host: DockerHost, script: str, *arguments: str) -> list[str]:

@@ -14,6 +14,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.atomic import open_replacement
 from picluster.provision.netplan.damage import choose_repair, has_text
 
 STARTING = "starting"
@@ -107,13 +108,12 @@ def _has_content(file: Path, content: bytes | None) -> bool:
 def _copy_durably(source: Path, target: Path) -> None:
     """The copy keeps the owner, permissions and times."""
     draft = target.with_name(f"{target.name}.new")
-    shutil.copyfile(source, draft)
-    status = source.stat()
-    os.chown(draft, status.st_uid, status.st_gid)
-    shutil.copystat(source, draft)
-    _sync(draft)
-    draft.replace(target)
-    _sync(target.parent)
+    with open_replacement(target, 0o600, durable=True, draft=draft) as file:
+        file.write(source.read_bytes())
+        file.flush()
+        status = source.stat()
+        os.chown(draft, status.st_uid, status.st_gid)
+        shutil.copystat(source, draft)
 
 
 def _sync(path: Path) -> None:

@@ -11,11 +11,11 @@ from collections.abc import Collection, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.card.damage import REPORT, read_damage
 from picluster.provision.remote.card.expected_files import forget_files
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.layers import LINKS, STORE, list_layers_of, read_image_layers, read_image_records
-from picluster.provision.remote.manifest import sync_folder
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file
 from picluster.provision.remote.steps.images import discard_unfinished_load
@@ -44,7 +44,7 @@ def discard_damage(context: StepContext, step: dict[str, Any]) -> bool:
         links = [link for link in all_links if link.readlink().name in image_ids]
         for link in links:
             link.unlink()
-            sync_folder(link.parent)
+            sync_directory(link.parent)
         for path in paths:
             if path.startswith(f"{STORE}/") and node.locate(path).exists():
                 node.locate(path).replace(node.locate(f"{path}.damaged"))

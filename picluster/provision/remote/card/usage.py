@@ -14,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.provision.remote.card.containers import list_containers
 from picluster.provision.remote.edits.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT, read_json_note
 from picluster.provision.remote.failure import Failure
@@ -116,8 +117,7 @@ class _BlockCounter:
     def __init__(self) -> None:
         self._linked_files: set[tuple[int, int]] = set()
         # Mount points are not even looked at, since a share may hang.
-        mounts = Path("/proc/self/mountinfo").read_bytes().splitlines()
-        self._skipped = {os.fsdecode(line.split()[4]).replace("\\040", " ") for line in mounts}
+        self._skipped = {mount.point for mount in parse_mounts(os.fsdecode(Path(OWN_MOUNTS).read_bytes()))}
 
     def measure_tree(self, top: Path, most_s: float) -> Counter[tuple[str, ...]]:
         """Return the bytes used below `top` and each of its folders, as far as they can be counted in `most_s` seconds. A

@@ -18,6 +18,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.edits import folders
 from picluster.provision.remote.edits.copies import find_newest_data, locate_spool
 from picluster.provision.remote.edits.places import (
@@ -40,7 +41,7 @@ from picluster.provision.remote.edits.places import (
 )
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.manifest import ensure_state_directory, sync_folder
+from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
@@ -287,8 +288,8 @@ def _set_aside(node: Node, volumes_folder: Path, names: list[str]) -> None:
     for file in files:
         folder.mkdir(parents=True, exist_ok=True)
         file.rename(folder / file.name)
-        sync_folder(folder)
-    sync_folder(volumes_folder)
+        sync_directory(folder)
+    sync_directory(volumes_folder)
 
 
 def _find_unused_path(path: Path) -> Path:

@@ -201,8 +201,8 @@ def _find_mount(node: Node, path: str) -> tuple[str, str]:
     """Return the mount point that contains the path, and the type of its file system."""
     real_path = os.path.realpath(path) if node.locate(path) == Path(path) else path
     file_systems = {
-        mount_point: fields[fields.index("-") + 1]
-        for mount_point, fields in read_mount_table(node).items()
+        mount_point: mount.kind
+        for mount_point, mount in read_mount_table(node).items()
         if _is_within(real_path, mount_point)
     }
     mount_point = max(file_systems, key=len, default="/")

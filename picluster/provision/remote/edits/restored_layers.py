@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import count
 from pathlib import Path
 
+from picluster.core.portable.atomic import replace_link
 from picluster.provision.remote.edits.kept_layers import ASIDE_PREFIX
 from picluster.provision.remote.edits.places import OTHER_NAMES_FOLDER
 from picluster.provision.remote.node import STATE, Node
@@ -71,9 +72,7 @@ def _fit_layer(layer: Path, key: str, replaced_key: str, unit: str) -> Iterator[
             f"To restore them: {LISTING} {name}"
         )
     elif key != replaced_key:
-        (draft := layer / "key.new").unlink(missing_ok=True)
-        draft.symlink_to(f"{key.rpartition(' ')[0]} any")
-        draft.replace(layer / "key")
+        replace_link(layer / "key", f"{key.rpartition(' ')[0]} any")
         if replaced_key and not key.endswith(" any") and not replaced_key.endswith(" any"):
             yield (
                 f"{name} has the files outside its mounts back, which it wrote with other settings. "

@@ -18,10 +18,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.card.damage import is_environment_whole, record_compiled_modules
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure, build_write_failure
-from picluster.provision.remote.manifest import sync_folder
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import make_parents
 from picluster.provision.remote.steps.wheels import Wheel
@@ -61,7 +61,7 @@ def make_environment(context: StepContext, step: dict[str, Any]) -> bool:
         if environment.exists():
             shutil.rmtree(environment)  # it is damaged, or was made for a Python that is no longer installed
         build_directory.replace(environment)
-        sync_folder(environment.parent)
+        sync_directory(environment.parent)
     except OSError as error:
         raise build_write_failure(path, error) from error
     finally:

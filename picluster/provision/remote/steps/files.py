@@ -13,12 +13,11 @@ import os
 import re
 import shutil
 import stat
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.portable.atomic import open_replacement, replace_link, sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
-from picluster.provision.remote.manifest import sync_folder
 from picluster.provision.remote.step_context import StepContext
 
 OWN_UNIT = re.compile(r"/etc/systemd/system/(picluster[^/]*\.(?:service|timer|path|slice))")
@@ -71,7 +70,7 @@ def remove_path(context: StepContext, step: dict[str, Any]) -> bool:
                 real_path.rmdir()
             else:
                 real_path.unlink()
-        sync_folder(real_path.parent)
+        sync_directory(real_path.parent)
     except OSError as error:
         raise Failure(f"{path} cannot be removed: {error.strerror}") from error
     note_if_unit_file(context, path)
@@ -138,22 +137,12 @@ def put_file(
     `mode` has its permission bits. `mtime_ns`, if given, becomes its access and modification time.
     """
     temporary_path = locate_temporary_file(path)
-    temporary_path.unlink(missing_ok=True)
-    try:
-        descriptor = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            set_permissions(temporary_path, mode, owner_ids)
-            if mtime_ns is not None:
-                os.utime(temporary_path, ns=(mtime_ns, mtime_ns))
-            os.fsync(file.fileno())
-        temporary_path.replace(path)
-    except BaseException:
-        with suppress(OSError):
-            temporary_path.unlink(missing_ok=True)
-        raise
-    sync_folder(path.parent)
+    with open_replacement(path, 0o600, durable=True, draft=temporary_path) as file:
+        file.write(content)
+        file.flush()
+        set_permissions(temporary_path, mode, owner_ids)
+        if mtime_ns is not None:
+            os.utime(temporary_path, ns=(mtime_ns, mtime_ns))
 
 
 def put_link(path: Path, target: str) -> None:
@@ -161,11 +150,8 @@ def put_link(path: Path, target: str) -> None:
 
     The link is at `path`, and points to `target`.
     """
-    temporary_path = locate_temporary_file(path)
-    temporary_path.unlink(missing_ok=True)
-    temporary_path.symlink_to(target)
-    temporary_path.replace(path)
-    sync_folder(path.parent)
+    replace_link(path, target, draft=locate_temporary_file(path))
+    sync_directory(path.parent)
 
 
 def locate_temporary_file(path: Path) -> Path:
@@ -186,7 +172,7 @@ def _make_directory(context: StepContext, path: str, mode: int) -> None:
     context.manifest.record_original(path)
     real_path = context.node.locate(path)
     real_path.mkdir(mode=mode)
-    sync_folder(real_path.parent)
+    sync_directory(real_path.parent)
 
 
 def _correct_permissions(context: StepContext, path: str, real_path: Path, mode: int, owner_ids: tuple[int, int]) -> bool:

@@ -20,9 +20,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.layers import LOADING, list_stored_layers, read_image_layers, read_loading_note
-from picluster.provision.remote.manifest import Entry, ensure_state_directory, sync_folder
+from picluster.provision.remote.manifest import Entry, ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link
 
@@ -55,7 +56,7 @@ def load_image(context: StepContext, step: dict[str, Any]) -> bool:
         [store] = node.commands.run("podman", "info", "--format", STORE)
         node.commands.run("sync", "--file-system", store, most_s=LOAD_TIMEOUT_S)
         node.locate(LOADING).unlink(missing_ok=True)
-        sync_folder(node.locate(LOADING).parent)
+        sync_directory(node.locate(LOADING).parent)
         for link in links:
             put_link(link, f"{store}/{image_id}")
     except OSError as error:
@@ -69,7 +70,7 @@ def _remove_links_to(context: StepContext, image_id: str) -> list[Path]:
     links = [link for link in folder.iterdir() if link.readlink().name == image_id]
     for link in links:
         link.unlink()
-    sync_folder(folder)
+    sync_directory(folder)
     return links
 
 

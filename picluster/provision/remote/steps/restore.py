@@ -11,8 +11,9 @@ import stat
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import build_write_failure
-from picluster.provision.remote.manifest import Entry, sync_folder
+from picluster.provision.remote.manifest import Entry
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import (
     locate_temporary_file,
@@ -87,7 +88,7 @@ def _remove_created_path(context: StepContext, real_path: Path, path: str) -> bo
         return False
     else:
         real_path.rmdir()
-    sync_folder(real_path.parent)
+    sync_directory(real_path.parent)
     return True
 
 

@@ -11,6 +11,7 @@ import time
 from collections.abc import Sequence
 
 from picluster.core.model.containers import container_unit_name
+from picluster.core.portable.atomic import write_atomically
 from picluster.provision.remote.card.containers import list_containers, remove_container
 from picluster.provision.remote.card.spare_file import fill_spare_file
 from picluster.provision.remote.card.usage import find_largest_consumers, is_low_on_space
@@ -37,9 +38,7 @@ def check_card(node: Node, now_s: float) -> None:
         fill_spare_file(node)
     finally:
         users = find_largest_consumers(node, COUNTING_S) if is_low_on_space(node) else []
-        new_file = node.locate(f"{USAGE}.new")
-        new_file.write_text(json.dumps({"users": users}), encoding="utf-8")
-        new_file.replace(node.locate(USAGE))
+        write_atomically(node.locate(USAGE), json.dumps({"users": users}).encode())
 
 
 def _delete_old_uploads(node: Node, now_s: float) -> None:

@@ -19,6 +19,7 @@ from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.containers import IMAGES, container_unit_name
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
+from picluster.core.portable.atomic import write_atomically
 from picluster.provision.remote.card.damage import REPORT, is_blank, is_environment_whole, read_damage
 from picluster.provision.remote.card.expected_files import list_expected_files
 from picluster.provision.remote.layers import STORE, list_layers_of, read_image_layers, read_image_records
@@ -133,9 +134,7 @@ def _explain_damage(path: str, containers: Collection[str]) -> Reason:
 
 def _replace_file(file: Path, text: str) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
-    new_file = file.with_suffix(".new")
-    new_file.write_text(text, encoding="utf-8")
-    new_file.replace(file)
+    write_atomically(file, text.encode())
 
 
 if __name__ == "__main__":

@@ -18,6 +18,7 @@ import threading
 from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
+from picluster.core.mount_table import parse_mounts
 from picluster.errors import PiclusterError
 from picluster.provision.remote.failure import Failure
 from picluster.services.files.messages import DATA, CopyOrder, CopySummary, describe_error
@@ -26,7 +27,7 @@ from picluster.services.files.system.unpacking import Owners, unpack_tree
 from picluster.services.system.container_entry import ContainerEntry, enter_container
 
 HAS_STOPPED = "the container has stopped. Try again when picluster ps shows it running"
-LAYER_OPTION = b"upperdir=files"
+LAYER_OPTION = "upperdir=files"
 """The runtime mounts the layer that a container keeps with this option."""
 
 
@@ -58,13 +59,9 @@ def copy_files(order: CopyOrder, entry: ContainerEntry) -> None:
 
 
 def _read_mounts(pid: int) -> dict[Path, bool]:
-    """Return for each mount point that the process sees whether its files are temporary (man 5 fstab)."""
-    rows = map(bytes.split, Path(f"/proc/{pid}/mounts").read_bytes().splitlines())
-    return {
-        Path(os.fsdecode(path.decode("unicode_escape").encode("latin-1"))): kind in (b"overlay", b"tmpfs")
-        and LAYER_OPTION not in options.split(b",")
-        for _, path, kind, options, *_ in rows
-    }
+    """Return for each mount point that the process sees whether its files are temporary."""
+    mounts = parse_mounts(os.fsdecode(Path(f"/proc/{pid}/mountinfo").read_bytes()))
+    return {Path(mount.point): mount.kind in ("overlay", "tmpfs") and LAYER_OPTION not in mount.options for mount in mounts}
 
 
 def _interrupt_when_process_ends(pidfd: int) -> None:

@@ -8,8 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.portable.descriptors import sync_directory
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import sync_directory, write_atomically
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.services.old_addresses.record import AddressChange
@@ -105,7 +104,7 @@ def _move_to_key_file(uuid: str) -> None:
     rows = (line.partition(":") for line in _nmcli("--escape", "no", "--get-values", "UUID,FILENAME", "connection", "show"))
     file = next(Path(name) for profile, _, name in rows if profile == uuid)
     if file.parent != KEY_FILES:
-        write_durably(KEY_FILES / f"picluster-{uuid}.nmconnection", file.read_bytes(), 0o600)
+        write_atomically(KEY_FILES / f"picluster-{uuid}.nmconnection", file.read_bytes(), 0o600, durable=True)
     source.unlink()
     sync_directory(NETPLAN)
     run("netplan", "generate", kind=ProvisionError)

@@ -12,8 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from picluster.core.portable.descriptors import sync_directory
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import sync_directory, write_atomically
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.services.old_addresses.record import NOT_IN_FORCE, AddressChange
@@ -132,7 +131,7 @@ def set_addresses(change: AddressChange, addresses: Sequence[str], *, is_lasting
     file = LASTING if is_lasting else UNTIL_BOOT
     file.parent.mkdir(parents=True, exist_ok=True)
     text = format_network_file(change, addresses) + ("" if is_lasting else _read_drop_ins())
-    write_durably(file, text.encode(), 0o644)
+    write_atomically(file, text.encode(), 0o644, durable=True)
     if is_lasting:
         _end_temporary_settings()
     activate(change)
@@ -141,7 +140,7 @@ def set_addresses(change: AddressChange, addresses: Sequence[str], *, is_lasting
 def store_address(change: AddressChange, address: str) -> AddressChange:
     """Give the card this main address without applying that, and return the change whose `earlier` has the result."""
     text = format_network_file(change, change.list_addresses(address))
-    write_durably(LASTING, text.encode(), 0o644)
+    write_atomically(LASTING, text.encode(), 0o644, durable=True)
     return replace(change, name_servers=(), domains=(), earlier={"source": str(LASTING), "text": text})
 
 
@@ -158,7 +157,7 @@ def end_trial(change: AddressChange, _stored_addresses: Sequence[str]) -> None:
 def restore_settings(change: AddressChange, *, is_lasting: bool) -> None:
     _end_temporary_settings()
     if is_lasting and change.earlier["source"] == str(LASTING):
-        write_durably(LASTING, change.earlier["text"].encode(), 0o644)
+        write_atomically(LASTING, change.earlier["text"].encode(), 0o644, durable=True)
     elif is_lasting and LASTING.exists():
         LASTING.unlink()
         sync_directory(LASTING.parent)

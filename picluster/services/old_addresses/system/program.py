@@ -27,8 +27,7 @@ from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 from typing import Any
 
-from picluster.core.portable.descriptors import sync_directory
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import sync_directory, write_atomically
 from picluster.core.system.programs import run
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.failover.system.arp_ndp import Neighbours
@@ -189,7 +188,7 @@ def _start_trial(change: AddressChange) -> None:
     _stop_timer()
     options = (f"--unit={TIMER}", "--collect", f"--on-active={TRIAL_S}", "--timer-property=AccuracySec=1s")
     run("systemd-run", "--quiet", *options, "--timer-property=RemainAfterElapse=no", *PROGRAM, "undo", kind=ProvisionError)
-    write_durably(ON_TRIAL, change.encode())
+    write_atomically(ON_TRIAL, change.encode(), 0o600, durable=True)
 
 
 def begin_trial(old: str, new: str) -> None:
@@ -211,7 +210,7 @@ def keep() -> None:
         raise ProvisionError("it has already reverted its address change")
     change = _read_record(ON_TRIAL)
     if not change.is_returning:
-        write_durably(KEPT, change.encode(), 0o644)
+        write_atomically(KEPT, change.encode(), 0o644, durable=True)
         _set_addresses(change, change.new, change.old, is_lasting=True)
         RETURNED.unlink(missing_ok=True)
     else:
@@ -232,7 +231,7 @@ def _keep_return(change: AddressChange) -> None:
         print(f"its network settings changed while the address was floating, so {change.old} is a fixed address in {place}")
     else:
         manager.restore_settings(change, is_lasting=True)
-    write_durably(RETURNED, change.encode())
+    write_atomically(RETURNED, change.encode(), 0o600, durable=True)
     _set_addresses(change, change.old, change.new, is_lasting=False)
 
 
@@ -261,7 +260,7 @@ def drop() -> None:
             raise ProvisionError(f"it no longer has {change.new}. Give it that address again, or delete {KEPT}")
         change = replace(_read_present_settings(own, change.old, own["local"]), is_edited=True)
     _set_addresses(change, change.new, is_lasting=True)
-    write_durably(KEPT, replace(change, has_old=False).encode(), 0o644)
+    write_atomically(KEPT, replace(change, has_old=False).encode(), 0o644, durable=True)
     with _warning_of_open_connections():
         connections.abort_connections_at(change.old)
 
@@ -273,7 +272,7 @@ def recall(old: str = "") -> None:
 def share(old: str = "") -> None:
     change = _plan_return(old)
     if change.new != change.old and not change.is_returning:
-        write_durably(KEPT, change.encode(), 0o644)
+        write_atomically(KEPT, change.encode(), 0o644, durable=True)
         _set_addresses(change, change.new, change.old, is_lasting=True)
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from picluster import __version__
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.serialization import from_plain, to_plain
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import write_atomically
 from picluster.services.rehearsals.records import RECORDS, MachineState, RehearsalRecords
 from picluster.services.rehearsals.system.node_ports import list_listeners
 
@@ -30,7 +30,7 @@ def read_records(path: Path = Path(RECORDS)) -> RehearsalRecords:
 
 def write_records(records: RehearsalRecords, path: Path = Path(RECORDS)) -> None:
     """Replace the file of records atomically. Only root and the companion can enter its folder. Raises OSError."""
-    write_durably(path, json.dumps(to_plain(records)).encode(), 0o644)
+    write_atomically(path, json.dumps(to_plain(records)).encode(), 0o644, durable=True)
 
 
 def read_machine_state() -> MachineState:

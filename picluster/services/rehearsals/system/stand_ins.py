@@ -6,11 +6,11 @@ A socket, a pipe or a device also works through a read-only mount. Under an over
 from __future__ import annotations
 
 import os
-import re
 from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.containers import Mount, is_within
+from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.errors import BackupError
 from picluster.services.rehearsals.system.overlays import mount_overlay
 
@@ -95,17 +95,12 @@ def _is_kernel_folder(folder: str) -> bool:
 
 
 def _list_file_systems() -> dict[str, tuple[str, bool]]:
-    """Return for each mount point the type of its file system, and whether that is writable (man 5 proc, mountinfo).
+    """Return for each mount point the type of its file system, and whether that is writable.
 
     The flag of the mount itself does not count, since Podman's bind mount drops it.
     """
-    file_systems = {"/": ("", True)}
-    for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
-        mount, _, file_system = os.fsdecode(line).partition(" - ")
-        point = re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), mount.split(" ")[4])
-        kind, _, options = file_system.split(" ", 2)
-        file_systems[point] = (kind, options.startswith("rw"))
-    return file_systems
+    mounts = parse_mounts(os.fsdecode(Path(OWN_MOUNTS).read_bytes()))
+    return {"/": ("", True), **{mount.point: (mount.kind, "rw" in mount.options) for mount in mounts}}
 
 
 def _is_socket_bound(socket: Path) -> bool:

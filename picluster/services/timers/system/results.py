@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.timed_commands import TimedRun
 from picluster.services.timers.places import RESULTS
 
@@ -23,9 +24,7 @@ def read_results(folder: Path = Path(RESULTS)) -> tuple[TimedRun, ...]:
 def write_result(run: TimedRun, folder: Path = Path(RESULTS)) -> None:
     """Store the run as the last result of its scheduled command, atomically."""
     folder.mkdir(exist_ok=True)
-    new_file = folder / f"{run.full_name}.new"
-    new_file.write_text(json.dumps(to_plain(run)), encoding="utf-8")
-    new_file.replace(new_file.with_suffix(".json"))
+    write_atomically(folder / f"{run.full_name}.json", json.dumps(to_plain(run)).encode())
 
 
 def forget_result(full_name: str) -> None:

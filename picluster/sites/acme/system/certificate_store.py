@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
-from picluster.core.system.durable import write_durably
+from picluster.core.portable.atomic import write_atomically
 from picluster.sites.acme.rules.history import CertificateHistory
 
 SERVED_FILE = "_public.{domain}.pem"
@@ -53,4 +53,4 @@ class CertificateStore:
 
 def write_private_file_atomically(path: Path, text: str) -> None:
     """Write a file for root alone, so that after a power cut it has its old or its new content. Raises OSError."""
-    write_durably(path, text.encode(), temporary_name=TEMPORARY_FILE)
+    write_atomically(path, text.encode(), 0o600, draft=path.with_name(TEMPORARY_FILE), durable=True)

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.containers import Volume
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 from picluster.core.system.programs import device_of, find_disk, run, unmount
 from picluster.errors import DiskMissingError, VolumeError
 from picluster.volumes.space.system.image import apply_size
@@ -100,7 +100,7 @@ def _create_image(place: Path, volume: Volume, file: Path) -> None:
         temporary.rename(file)
     finally:
         temporary.unlink(missing_ok=True)
-    sync_directory_entries(place)
+    sync_directory(place)
 
 
 def mount_disk(place: Path, volume: Volume, serial: str) -> None:

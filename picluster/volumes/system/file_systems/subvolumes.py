@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.system.programs import run
 from picluster.errors import VolumeError
 from picluster.volumes.rules.snapshots import sort_snapshot_names
@@ -137,7 +138,5 @@ def write_turn_file(top: Path, turn: int) -> None:
 
     `top` is the mount point of the volume's btrfs file system.
     """
-    temporary = top / "turn.new"
-    temporary.write_text(str(turn), encoding="ascii")
-    temporary.replace(top / "turn")
+    write_atomically(top / "turn", str(turn).encode())
     sync_file_system(top)

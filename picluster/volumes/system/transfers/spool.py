@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits import copies
 from picluster.volumes.rules.send_streams import count_freed_bytes
@@ -134,7 +134,7 @@ class Spool:
         with self._translate_os_errors(), copies.lock_spool(self._top):
             if self._file.exists():
                 self._file.unlink()
-                sync_directory_entries(self._file.parent)
+                sync_directory(self._file.parent)
             if (self._top / "unapplied").exists():
                 (self._top / "unapplied").unlink()
                 sync_file_system(self._top)
@@ -194,7 +194,7 @@ class Spool:
         if cost_bytes > mean_round_bytes or pending.records >= MOST_RECORDS or end > LARGEST_FILE_BYTES:
             return False
         if not pending.records:
-            sync_directory_entries(self._top)  # the base has to be on the card before the record that made it is overwritten
+            sync_directory(self._top)  # the base has to be on the card before the record that made it is overwritten
         try:
             self._write_record(record, pending.end)
         except OSError as error:
@@ -209,7 +209,7 @@ class Spool:
         with copies.open_descriptor(self._file, os.O_WRONLY | os.O_CREAT) as file:
             size_bytes = os.fstat(file).st_size
             if not size_bytes:
-                sync_directory_entries(self._file.parent)
+                sync_directory(self._file.parent)
             end = offset + len(record)
             content = record + bytes(-end % GROWTH_BYTES if end > size_bytes else 0)
             # Block by block, or the kernel would keep larger pages, and write all of one for each later record.
