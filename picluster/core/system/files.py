@@ -1,25 +1,20 @@
-"""Creates and replaces files atomically: a reader sees the old or the new one, never a part.
+"""Creates and replaces the owner's files atomically and durably, on any system.
 
-The text is written to a temporary file and synced before it gets the name, then the directory is synced (man 2 rename, man 2
-link, man 2 fsync): after a power cut, there is the old or the new file. A replaced file keeps its owner and mode; a new one
-has its mode from the start, so that a secret is never readable by others.
+A replaced file keeps its owner and mode; a new one has its mode from the start, so that others can never read a secret.
 """
 
 from __future__ import annotations
 
-import os
 import secrets
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
+from picluster.core.portable.atomic import open_replacement, sync_directory
 from picluster.core.portable.descriptors import (
     choose_replacement_mode,
     copy_access,
     link_new,
     open_file,
     replace,
-    sync_directory,
 )
 
 OLD_SUFFIX = ".old"
@@ -32,11 +27,10 @@ def create_file(path: Path, text: str, mode: int) -> None:
     The finished file gets its name by link(2), which never replaces a file. File systems without links, such as FAT, have no
     modes either, so they are refused for secrets.
     """
-    temporary = _choose_temporary_path(path)
+    draft = _choose_temporary_path(path)
     try:
-        with _write_new_file(temporary, text.encode(), mode):
-            pass
-        _publish_new_file(temporary, path)
+        with open_replacement(path, mode, durable=True, draft=draft, create=open_file, publish=_publish_new_file) as file:
+            file.write(text.encode())
     except OSError as error:
         # Name the requested file in the error, and not the temporary one.
         raise OSError(error.errno, error.strerror, str(path)) from error
@@ -52,28 +46,25 @@ def replace_file(path: Path, data: bytes) -> Path:
     old = path.with_name(path.name + OLD_SUFFIX)
     content = path.read_bytes()
     if content[-4:].strip(b"\0") or not old.exists():  # a character of UTF-32 has up to three zeros
-        _write_atomically(old, content, path)
-    _write_atomically(path, data, path)
+        _write_like(old, content, path)
+    _write_like(path, data, path)
     return old
 
 
 def replace_file_without_backup(path: Path, data: bytes) -> None:
     """Replace a file's content atomically, without keeping the old content. This is meant for secrets."""
     path = path.resolve()
-    _write_atomically(path, data, path)
+    _write_like(path, data, path)
 
 
-def _write_atomically(path: Path, data: bytes, original: Path) -> None:
+def _write_like(path: Path, data: bytes, original: Path) -> None:
     """Write the data to `path` through a synced temporary file, with the owner and mode of `original`."""
-    temporary = _choose_temporary_path(path)
-    with _write_new_file(temporary, data, choose_replacement_mode(original)) as descriptor:
-        copy_access(original, descriptor)
-    try:
-        replace(temporary, path)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
-    sync_directory_entries(path.parent)
+    mode = choose_replacement_mode(original)
+    draft = _choose_temporary_path(path)
+    with open_replacement(path, mode, durable=True, draft=draft, create=open_file, publish=replace) as file:
+        file.write(data)
+        file.flush()
+        copy_access(original, file.fileno())
 
 
 def _choose_temporary_path(path: Path) -> Path:
@@ -82,38 +73,13 @@ def _choose_temporary_path(path: Path) -> Path:
     return path.parent / f".{secrets.token_hex(4)}.{path.name}"
 
 
-@contextmanager
-def _write_new_file(path: Path, data: bytes, mode: int) -> Iterator[int]:
-    """Create a file with this content, and yield its descriptor, so that the block can change its owner. Afterwards sync the
-    file, or delete it after an error.
-
-    Raises FileExistsError if the path exists.
-    """
-    descriptor = open_file(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+def _publish_new_file(draft: str, name: str) -> None:
+    """Move the draft to `name`, which must not exist. Delete it again if the directory cannot be synced."""
+    path = Path(name)
+    link_new(Path(draft), path)
+    Path(draft).unlink(missing_ok=True)
     try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(data)
-            file.flush()
-            yield descriptor
-            os.fsync(descriptor)
-    except BaseException:
-        path.unlink(missing_ok=True)
-        raise
-
-
-def _publish_new_file(temporary: Path, path: Path) -> None:
-    """Move the temporary file to `path`, which must not exist. Delete it again if the directory cannot be synced."""
-    try:
-        link_new(temporary, path)
-    finally:
-        temporary.unlink(missing_ok=True)
-    try:
-        sync_directory_entries(path.parent)
+        sync_directory(path.parent)
     except BaseException:
         path.unlink()
         raise
-
-
-def sync_directory_entries(directory: Path) -> None:
-    """Sync the directory, so that the names in it are on the disk."""
-    sync_directory(directory)

@@ -34,7 +34,7 @@ from pathlib import Path
 from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.volume_space import Space
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.portable.atomic import sync_directory
 from picluster.core.system.programs import run, space_of, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
@@ -145,7 +145,7 @@ class VolumeFiles:
         if lineage != self.lineage(volume):
             top = self._get_mount_point(volume)
             self._write_with_spare_space(volume, lambda: os.setxattr(top, LINEAGE, json.dumps(to_plain(lineage)).encode()))
-            sync_directory_entries(top)
+            sync_directory(top)
 
     def snapshots(self, volume: Volume) -> list[str]:
         """Return the names of the complete snapshots, the oldest first. The last may be spooled; each method that needs it
@@ -292,7 +292,7 @@ class VolumeFiles:
         finally:
             unmount(card_mount)
         file.unlink()
-        sync_directory_entries(self._place)  # or the old data on the card would count again after a power cut
+        sync_directory(self._place)  # or the old data on the card would count again after a power cut
 
     def has_changes_since(self, volume: Volume, name: str) -> bool:
         """Return whether a service has written anything here that the snapshot `name` lacks. With an empty name, return
@@ -468,7 +468,7 @@ class VolumeFiles:
                     keep_before_update(top, volume, earlier, name, self._stamps)
             sync_file_system(top)
             (top / f"{name}.done").touch()
-        sync_directory_entries(top)
+        sync_directory(top)
         if replaces_damaged_spool:
             self.discard_spool(volume)
 

@@ -15,6 +15,7 @@ from pathlib import Path, PurePosixPath
 
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.repository import FOLDER, TAG
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.permissions import make_private_directory
 from picluster.core.portable.processes import start
 from picluster.errors import BackupError
@@ -86,11 +87,7 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
     # The inventory comes last, so that other commands find none that lacks its files.
     for name, (content, mode) in sorted(files.items(), key=lambda entry: entry[0] == inventory):
         (folder / name).parent.mkdir(mode=0o700 if name.parts[0] == secrets else 0o777, parents=True, exist_ok=True)
-        partial_file = folder / f"{name}.part"
-        partial_file.touch(mode & 0o700 | 0o600)
-        partial_file.write_bytes(content)
-        partial_file.chmod(mode)
-        partial_file.replace(folder / name)
+        write_atomically(folder / name, content, mode, draft=folder / f"{name}.part")
     return folder / inventory
 
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import re
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from picluster.core.mount_table import OWN_MOUNTS, MountEntry, parse_mounts, unescape_path
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import STATE, Node
@@ -63,27 +63,24 @@ def locate_in_volume(top: Path, folder: str) -> Path:
     return path
 
 
-def read_mount_table(node: Node) -> dict[str, list[str]]:
-    """Return the fields of the last line of /proc/self/mountinfo for each mount point (man 5 proc_pid_mountinfo)."""
-    lines = (line.split() for line in node.read_text("/proc/self/mountinfo").splitlines())
-    return {_unescape_path(fields[4]): fields for fields in lines}
+def read_mount_table(node: Node) -> dict[str, MountEntry]:
+    """Return the uppermost mount at each mount point."""
+    return {mount.point: mount for mount in parse_mounts(node.read_text(OWN_MOUNTS))}
 
 
 def classify_mounts(node: Node) -> dict[str, bool]:
     """Return, for each mount point, whether a volume of picluster is mounted there."""
     table = read_mount_table(node)
     devices = {
-        fields[2]
-        for mount_point, fields in table.items()
-        if mount_point.startswith(f"{VOLUMES_ROOT}/") and "btrfs" in fields
+        mount.device for point, mount in table.items() if point.startswith(f"{VOLUMES_ROOT}/") and mount.kind == "btrfs"
     }
-    return {mount_point: fields[2] in devices or fields[-2].startswith("/dev/drbd") for mount_point, fields in table.items()}
+    return {point: mount.device in devices or mount.source.startswith("/dev/drbd") for point, mount in table.items()}
 
 
 def list_fstab_mounts(node: Node) -> list[str]:
     """Return the mount points in /etc/fstab, including those whose disk is unplugged just now."""
     lines = (line.split() for line in node.read_text("/etc/fstab").splitlines())
-    return [_unescape_path(fields[1]).rstrip("/") for fields in lines if len(fields) > 2 and not fields[0].startswith("#")]
+    return [unescape_path(fields[1]).rstrip("/") for fields in lines if len(fields) > 2 and not fields[0].startswith("#")]
 
 
 def find_disk_device(node: Node, serial: str) -> str:
@@ -108,8 +105,3 @@ def mount_temporarily(node: Node, device: str, options: str, *arguments: str) ->
             node.commands.run("umount", str(mount_point))
     finally:
         mount_point.rmdir()
-
-
-def _unescape_path(path: str) -> str:
-    """Decode the octal escapes by which mountinfo and fstab write spaces and other characters in a path."""
-    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), path)

@@ -22,11 +22,12 @@ from pathlib import Path
 from picluster.core.model.containers import service_of_unit
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Service
+from picluster.core.portable.atomic import sync_directory
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory, load_installed, read_installed
 from picluster.provision.remote.card.expected_files import forget_files
 from picluster.provision.remote.edits.places import INVENTORY
-from picluster.provision.remote.manifest import ensure_state_directory, sync_folder
+from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.replicator import reload_replicator
 from picluster.provision.remote.step_context import StepContext
@@ -264,7 +265,7 @@ class UpdateFiles:
             with suppress(OSError):  # a full card must not hold the undo up; the takeover then counts as not tried
                 self._keep_restored_inventory(update)
             (self._folder / OPEN).unlink()
-        sync_folder(self._folder)
+        sync_directory(self._folder)
 
     def _keep_restored_inventory(self, update: UpdateRecord) -> None:
         """Save the inventory of the version that an undo has brought back, unless it is saved already.
