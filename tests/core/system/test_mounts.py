@@ -52,7 +52,7 @@ def test_waiting_threads_share_the_next_complete_check(tmp_path, monkeypatch, fa
     with ThreadPoolExecutor(THREADS) as pool:
         assert table.find("/data") is None
     vars(table)["_file"].close()
-    assert [answer.result()[4] for answer in answers if not answer.exception()] == ["/data"] * (THREADS - failures)
+    assert [answer.result().point for answer in answers if not answer.exception()] == ["/data"] * (THREADS - failures)
     assert len(checked_files) == 2 + failures
 
 
