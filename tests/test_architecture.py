@@ -213,6 +213,64 @@ def test_one_module_enters_containers() -> None:
     }
 
 
+def list_modules_with(pattern: str) -> set[str]:
+    return {place(path) for path in MODULES if re.search(pattern, path.read_text(encoding="utf-8"))}
+
+
+def test_one_module_replaces_files() -> None:
+    """Use `core/portable/atomic.py`. `Path.replace` is known by its single argument."""
+
+    def renames(node: ast.AST) -> bool:
+        match node:
+            case ast.Call(ast.Attribute(ast.Name("os"), "replace")) | ast.Call(ast.Attribute(_, "replace"), [_], []):
+                return True
+        return False
+
+    texts = {name: (HOUSE / name).read_text(encoding="utf-8") for name in list_modules_with(r"\.replace\(")}
+    assert {name for name, text in texts.items() if any(map(renames, ast.walk(ast.parse(text))))} <= {
+        "core/portable/atomic.py",
+        "core/portable/descriptors.py",  # its rename for Windows
+        "provision/software/standalone_loader.py",  # it runs before any module can be imported
+        "services/files/system/unpacking.py",  # a file or a link, with the owner that it has in a container
+        "services/system/image_archives.py",  # the name is known only after the content
+        "volumes/system/record_file.py",  # it writes into reserved space, also on a full card
+        # These move what exists already, or what other programs have made:
+        "agent/system/history_file.py",
+        "cards/system/image_cache.py",
+        "cards/system/image_file.py",
+        "jobs/system/results.py",
+        "provision/remote/card/repair.py",
+        "provision/remote/steps/environment.py",
+        "services/updates/system/files.py",
+        "volumes/system/drbd.py",
+    }
+
+
+def test_one_module_parses_mountinfo() -> None:
+    """Whoever names the file passes its text to `core/mount_table.py`."""
+    readers = list_modules_with(r"""/mountinfo["']|OWN_MOUNTS""")
+    assert readers - list_modules_with(r"parse_mounts?\(|MountTable\(") <= {
+        "apps/moves/proof/observation_script.py",  # a shell script for machines without picluster
+    }
+    assert list_modules_with(re.escape("([0-7]{3})")) == {"core/mount_table.py"}
+
+
+def test_programs_are_started_in_one_way() -> None:
+    """Use `run` of `core/portable/processes.py`, or `capture` if the exit code is an answer."""
+    assert {name for name in list_modules_with(r"(import|from) subprocess") if not name.startswith("lab/")} <= {
+        "core/portable/processes.py",
+        "core/portable/children.py",
+        # These are sent to nodes whose Python may be too old for that module:
+        "provision/remote/commands.py",
+        "provision/remote/edits/copies.py",
+        "services/logs/remote/reader.py",
+    }
+
+
+def test_one_module_imports_from_memory() -> None:
+    assert list_modules_with(r"def (find_spec|exec_module)\(") == {"provision/software/standalone_loader.py"}
+
+
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Imports inside functions count too."""
     modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}

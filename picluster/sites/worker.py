@@ -15,6 +15,7 @@ from picluster.agent.companion.workers import CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.requests import RestartService, SitesDown
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 from picluster.monitoring.web.page_access import is_served_at
@@ -71,8 +72,7 @@ def list_node_addresses(node: str, run_dir: Path, agent: AgentClient, file: Path
             text = addresses.observe(time.monotonic(), snapshot, node)
             # An agent that has just started has heard nobody yet.
             if text != written and (written is not None or snapshot.quorum.is_held):
-                file.with_suffix(".new").write_text(text, encoding="ascii")
-                file.with_suffix(".new").replace(file)
+                write_atomically(file, text.encode())
                 (run_dir / FIREWALL_REQUEST).touch()
                 written = text
         agent.rest(CACHE_S)
