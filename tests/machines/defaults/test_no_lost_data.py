@@ -11,6 +11,11 @@ import time
 import tomllib
 from contextlib import ExitStack, suppress
 
+from picluster.agent.system.control import fetch_local_status
+from picluster.core.conditions.cluster import list_unsettled_conditions
+from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.reasons import Code
+from picluster.errors import PiclusterError
 from tests.machines.cards.house import draw_seed
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.defaults.clients import KEEP_S, MOUNTS, Client, build_registry, write_compose_file
@@ -21,6 +26,7 @@ from tests.machines.support.terminal import typed
 
 PATIENCE_S = 420.0
 DEFAULT = (r"\]:? $", "")
+LASTING = (Code.KEEPS_CRASHING, Code.ENDED, Code.REHEARSAL_FAILED)
 
 
 class Home:
@@ -94,7 +100,19 @@ class Home:
             client.cuts_s[:] = [(cut_s, min(ended_s, time.monotonic())) for cut_s, ended_s in client.cuts_s]
 
     def settle(self):
-        self.stage.settled(*read_services(self.stage), most_s=PATIENCE_S)
+        """A Pi on which an app has crashed counts as failed for an hour. The next fault does not wait for that."""
+
+        def is_settled():
+            clusters = (fetch_local_status(self.stage.world.run_dir(pi)).cluster for pi in self.stage.names)
+            with suppress(PiclusterError):
+                return all(
+                    found.kind is ConditionKind.NODE_NOT_READY and found.find_reason(*LASTING)
+                    for cluster in clusters
+                    for found in list_unsettled_conditions(cluster)
+                )
+            return False
+
+        self.stage.until(is_settled, "the cluster settles", 150.0)
 
 
 def crash_twice(home):
