@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, is_within, mounted_file_path
+from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import Service
 from picluster.inventory.groups import ServiceGroup
 from picluster.inventory.stored import read_installed
@@ -238,8 +239,8 @@ def can_exchange_containers(old: Sequence[Service], new: Sequence[Service]) -> b
 
 def has_settings_of(service: Service, version: Version) -> bool:
     """Return whether the service has the settings of that version. It is True if the version has recorded none."""
-    digest = compute_part_digest(collect_version_settings(service))
-    return all(part.digest == digest for part in version.parts_of(service.name) if part.kind is PartKind.SETTINGS)
+    digests = {compute_part_digest(collect(service)) for collect in (_collect_settings, collect_version_settings)}
+    return all(part.digest in digests for part in version.parts_of(service.name) if part.kind is PartKind.SETTINGS)
 
 
 def make_version_stamps(version: Version) -> tuple[Stamp, ...]:
@@ -279,12 +280,21 @@ def _make_parts(service: Service, image: str | None, files: Mapping[str, tuple[s
     """
     values = {
         PartKind.PLACE: (service.run.value, [volume.name for volume in service.mounted_volumes if volume.is_copied]),
-        PartKind.SETTINGS: collect_version_settings(service),
+        PartKind.SETTINGS: _collect_settings(service),
         PartKind.IMAGE: image,
     }
     parts = [VersionPart(service.name, compute_part_digest(value), kind) for kind, value in values.items()]
     parts += [VersionPart(service.name, compute_part_digest(value), PartKind.FILE, path) for path, value in files.items()]
     return frozenset(parts)
+
+
+def _collect_settings(service: Service) -> object:
+    """The stored form leaves out the ports of a container that has no other setting. Their change needs a trial too.
+
+    A stamp with the stored form is replaced like any other, and its data still admits the version that follows it.
+    """
+    settings = collect_version_settings(service)
+    return to_plain(service.ports) if service.container and service.ports and not settings else settings
 
 
 def _select_image_parts(parts: Iterable[VersionPart]) -> set[VersionPart]:

@@ -20,11 +20,12 @@ from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, SourceFile
 from picluster.provision.plan import Plan
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
-from picluster.provision.versions import Version
+from picluster.provision.versions import PartKind, Version
 from picluster.services.commands.rollback import describe_unrestored_data
 from picluster.services.containers.install import image_marker_path
 from picluster.services.system.reported_version import read_reported_version
 from picluster.services.updates.planner import UpdatePlanner
+from picluster.services.updates.versions import compute_part_digest, has_settings_of
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 from tests.services.updates.earlier_release import INSTALLED_BY_0_3
 
@@ -113,6 +114,29 @@ def test_a_file_that_leaves_the_inventory_stays_until_the_trial(installed):
     direct, held = split(NOTES.partition("files =")[0], installed(NOTES))
     assert Restore(CONF) in held["notes"].list_steps()
     assert Restore(CONF) not in direct
+
+
+BARE = '[services.notes]\nimage = "notes:1"\naddress = "web"\nports = ["8080:8080"]\n'
+
+
+@pytest.mark.parametrize("ports", ['"8100:8100"', '"8100:8080"', '"8080:8100"', '"8100:8100", "8080:8080"'])
+@pytest.mark.parametrize("settings", ["", 'command = ["serve"]\n'])
+def test_another_port_gets_a_trial_whatever_else_is_set(settings, ports):
+    before = BARE + settings
+    assert list(split(before.replace('"8080:8080"', ports), installed(before))[1]) == ["notes"]
+
+
+def test_a_stamp_without_the_ports_of_a_bare_container_is_renewed_without_a_restart():
+    facts = installed(BARE)
+    stamp = Version.from_stamp_text(facts.stamps["version-notes"])
+    parts = (replace(one, digest=compute_part_digest([])) if one.kind is PartKind.SETTINGS else one for one in stamp.parts)
+    stored = replace(stamp, digest="stored", parts=tuple(parts))
+    direct, held = split(BARE, replace(facts, stamps=facts.stamps | {"version-notes": stored.to_stamp_text()}))
+    assert not held
+    assert [step for step in direct if not isinstance(step, Stamp)] == list(split(BARE, facts)[0])
+    [renewed] = [Version.from_stamp_text(step.value) for step in direct if getattr(step, "name", "") == "version-notes"]
+    assert "stored" in renewed.replaces
+    assert has_settings_of(load(INVENTORY + BARE, "home.toml").services[0], stored)
 
 
 def test_services_that_share_a_volume_are_one_update():
