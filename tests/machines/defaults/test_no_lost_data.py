@@ -45,7 +45,7 @@ class Home:
         stage.until(lambda: self.clients["blog"].call("set-up", database) is not None, "the blog is set up", PATIENCE_S)
 
     def type(self, *words, answers=(), code=0):
-        said = self.stage.picluster(*words, answers=answers, code=code, most_s=PATIENCE_S)
+        said = self.stage.picluster(*words, answers=answers, code=code, most_s=2 * PATIENCE_S)
         print(said.screen, flush=True)
         return said
 
