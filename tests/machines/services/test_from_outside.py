@@ -114,8 +114,9 @@ def log_in(user):
     unverified = ssl.create_default_context()
     unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
     login = base64.b64encode(f"{user}:word".encode()).decode()
-    with suppress(OSError), closing(http.client.HTTPSConnection(WEB, timeout=5, context=unverified)) as visit:
-        visit.request("GET", "/", headers={"Host": "private.home", "Authorization": f"Basic {login}"})
+    with suppress(OSError), closing(http.client.HTTPConnection("private.home")) as visit:
+        visit.sock = unverified.wrap_socket(socket.create_connection((WEB, 443), 5), server_hostname="private.home")
+        visit.request("GET", "/", headers={"Authorization": f"Basic {login}"})
         return visit.getresponse().status
     return None
 
@@ -129,7 +130,7 @@ def take_access_away(stage, off, opens):
     text = inventory.read_text()
     shutil.copy(server, stage.desk / "stale.conf")
     inventory.write_text(text.replace("[services.wireguard]", "[services.wireguard"))
-    assert log_in("anna") == 200
+    stage.until(lambda: log_in("anna") == 200, "anna logs in")
     finished(stage, "vpn", "remove", "phone", "--yes", code=1)
     finished(stage, "services", "password", "anna@private.home", "--remove", "--yes", code=1)
     assert not opens()
@@ -174,6 +175,7 @@ def test_a_phone_outside_opens_a_site_whichever_pi_dies(stage):
         finished(stage, "up", "--yes")
         [certificate] = [one for one in ask_json(stage, "certificates")["certificates"] if one["site"] == SITE]
         assert (certificate["problem"], certificate["own"], ca.issued > 0) == ("", False, True), "up has waited for it"
+        stage.until(lambda: log_in("anna") == 200, "the login works")
         finished(stage, "vpn", "add", "phone", "--yes", "--to", "phone.conf")
         first = holders(stage)["web"]
         assert DOMAIN in journal(stage, first)
