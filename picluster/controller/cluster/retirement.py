@@ -29,6 +29,7 @@ from picluster.services.firewall.rule_file import RULES
 from picluster.services.install.service_resources import LIST, boot_drop_in_path, get_installed_entries
 from picluster.services.updates.node_paths import RECORDS
 from picluster.services.updates.record import offer_stamp_name
+from picluster.sites.haproxy import CERTIFICATES
 from picluster.volumes.install import replicator
 
 RECEIVERS = f"{CONFIGURATION}/notify.json"
@@ -37,8 +38,12 @@ OWN_SECRETS = (
     *(f"{places.CLUSTER_FILES}.{number}" if number else places.CLUSTER_FILES for number in range(places.MOST_PARTS)),
 )
 """The encrypted archive beside a repository is not among them: with the recovery sheet, it opens those backups."""
-DELETE_COPIES = f"rm -rf {RECORDS}/*/*.json {STAMPS}/{offer_stamp_name('*')} /var/lib/picluster-certificates/*; sync"
-"""Updates have copies of the services' files. The keys of public certificates are made on the nodes."""
+COPIES = (
+    *(f"{RECORDS}/*/*.json", f"{STAMPS}/{offer_stamp_name('*')}"),
+    *("/var/lib/picluster-certificates/*", f"{CERTIFICATES}/_public.*.pem", f"{CERTIFICATES}/.unfinished.key"),
+)
+"""The secrets that the node has written itself: the services' files in the records of updates, and public certificates."""
+DELETE_COPIES = f"rm -rf {' '.join(COPIES)} && sync"
 READABLE_BY_ALL = 0o004
 SLURM_CONTROLLER = "slurmctld.service"
 FORGET_IN_SLURM = (

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -11,7 +12,7 @@ from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import PASSWORD
 from picluster.cli.main import main
 from picluster.controller.cluster.commands import access_removal
-from picluster.controller.cluster.retirement import plan_retirement, plan_secret_deletion
+from picluster.controller.cluster.retirement import COPIES, plan_retirement, plan_secret_deletion
 from picluster.controller.commands import node as node_verb
 from picluster.controller.edits import guard
 from picluster.controller.edits.holdings import Holdings
@@ -29,6 +30,9 @@ from picluster.provision.nodes.pool import Outcome
 from picluster.provision.secrets import open_secrets
 from picluster.provision.software.unit_files import read_unit_files
 from picluster.provision.versions import STAMPS, Version, stamp_name
+from picluster.sites.acme.daemon.entry import STATE_DIRECTORY
+from picluster.sites.acme.system.certificate_store import SERVED_FILE, TEMPORARY_FILE
+from picluster.sites.haproxy import CERTIFICATES
 from picluster.sites.system.wireguard_keys import generate_device_keys
 from picluster.sites.vpn.devices import Device, add_device_section, read_wireguard_setting
 from picluster.sites.vpn.service import CONFIGURATION, UNIT
@@ -282,3 +286,9 @@ def test_a_new_key_is_offered_for_a_pi_that_was_not_reached(monkeypatch, capsys,
     monkeypatch.setattr(node_verb, "rotate_cluster_key", lambda path, **_: rotations.append(path) or True)
     assert node_verb.offer_key_rotation("home.toml", SimpleNamespace(node="pi3", yes=yes, wheels=None), may_ask=True)
     assert (bool(rotations), "picluster key rotate" in capsys.readouterr().err) == (rotates, not rotates)
+
+
+def test_the_keys_of_public_certificates_are_deleted_too():
+    served = (Path(CERTIFICATES, name) for name in (SERVED_FILE.format(domain="example.org"), TEMPORARY_FILE))
+    for path in (*served, STATE_DIRECTORY / "example.org.json", STATE_DIRECTORY / "lego"):
+        assert any(map(path.match, COPIES)), path
