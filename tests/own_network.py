@@ -9,11 +9,23 @@ import os
 from contextlib import ExitStack, contextmanager
 
 from picluster.core.system.network.links import Links
-from picluster.core.system.network.namespaces import NetworkNamespace, leave_network
+from picluster.core.system.network.namespaces import CLONE_NEWNET, CLONE_NEWUSER, NetworkNamespace, _write_id_maps, call_libc
 from tests.surroundings import proxied
 
 OUTSIDE = "PICLUSTER_TESTS_OUTSIDE"
 """The path of the network in which the run was started, for the processes that inherit the other one."""
+
+
+def leave_network():
+    """Move this process, which must have a single thread, into its own empty network, without changing its user.
+
+    Raises OSError if the system forbids it.
+    """
+    uid = os.getuid()
+    gid = os.getgid()
+    call_libc("unshare", CLONE_NEWNET | (CLONE_NEWUSER if uid else 0))
+    if uid:
+        _write_id_maps(uid, gid, uid, gid)
 
 
 def enter():

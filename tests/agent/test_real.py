@@ -19,6 +19,7 @@ from tests.agent.support.real import PICLUSTER, RealBench, run
 from tests.needs import need_ipv6
 from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
+from tests.support.namespaces import remove_address
 
 pytestmark = pytest.mark.scenario
 
@@ -167,7 +168,7 @@ def test_an_address_from_dhcp_changes() -> None:
 
         for last in (62, 72):
             with Links(moving.network) as links:
-                links.remove_address("eth0", next(found for found in moving.configured() if found.endswith("/24")))
+                remove_address(links, "eth0", next(found for found in moving.configured() if found.endswith("/24")))
                 links.add_address("eth0", f"10.77.0.{last}/24")
             until(partial(is_at, f"10.77.0.{last}:7654"), "pi2 is at its new address")
         assert moving.status()["incarnation"] == incarnation

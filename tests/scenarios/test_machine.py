@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from picluster.core.system.network.links import Links
-from picluster.core.system.network.namespaces import limit_memory, mount_read_only
+from picluster.core.system.network.namespaces import limit_memory
 from picluster.errors import LabError
 from tests.patience import PATIENCE_S
 from tests.scenarios.stage import WEB, Stage, scenario
+from tests.support.namespaces import mount_read_only, remove_address, rename_interface
 
 FOREIGN = ("foreign", "02:00:00:00:00:66")
 
@@ -69,7 +70,7 @@ def test_the_address_is_removed_by_hand(stage: Stage) -> None:
 
     def remove() -> None:
         with Links(stage.world.machine(held)) as links:
-            links.remove_address("eth0", f"{WEB}/32")
+            remove_address(links, "eth0", f"{WEB}/32")
 
     for _ in range(3):
         stage.play("the address is removed by hand", remove, moves=False, for_s=0.5)
@@ -102,7 +103,7 @@ def test_the_interface_is_renamed(stage: Stage) -> None:
     def rename(old: str, new: str) -> None:
         with Links(stage.world.machine(held)) as links:
             links.down(old)
-            links.rename(old, new)
+            rename_interface(links, old, new)
             links.up(new)
 
     stage.play("the holder's interface is renamed", lambda: rename("eth0", "lan0"), moves=True)

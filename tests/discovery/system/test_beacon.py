@@ -30,6 +30,7 @@ from picluster.discovery.system.mdns_session import Session, generate_query_paus
 from tests.needs import need_ipv6
 from tests.patience import PATIENCE_S
 from tests.support.isolation import isolated
+from tests.support.namespaces import remove_address
 
 pytestmark = pytest.mark.slow
 
@@ -242,7 +243,7 @@ def test_a_changed_address_is_followed_and_the_old_one_forgotten() -> None:
     with switch_with("10.77.0.1/24", "10.77.0.2/24") as (_, boards), ears_of(*map(ear_on, boards, NODES)) as (one, two):
         until(lambda: one.hosts("pi2") == {"10.77.0.2"}, one, two)
         with Links(boards[1]) as links:
-            links.remove_address("eth0", "10.77.0.2/24")
+            remove_address(links, "eth0", "10.77.0.2/24")
             links.add_address("eth0", "10.77.0.99/24")
         until(lambda: one.hosts("pi2") == {"10.77.0.99"}, one, two)
         assert all(told.endpoints for told in one.told)
@@ -288,10 +289,10 @@ def test_a_cable_that_is_plugged_in_again_brings_the_news_of_both_sides() -> Non
         until(lambda: one.hosts("pi2") == {"10.77.0.2"}, one, two)
         switch.links.down("port2")
         with Links(boards[0]) as links:
-            links.remove_address("eth0", "10.77.0.1/24")
+            remove_address(links, "eth0", "10.77.0.1/24")
             links.add_address("eth0", "10.77.0.11/24")
         with Links(boards[1]) as links:
-            links.remove_address("eth0", "10.77.0.2/24")
+            remove_address(links, "eth0", "10.77.0.2/24")
             links.add_address("eth0", "10.77.0.22/24")
         switch.links.up("port2")
         until(lambda: one.hosts("pi2") == {"10.77.0.22"} and two.hosts("pi1") == {"10.77.0.11"}, one, two)
@@ -304,7 +305,7 @@ def test_a_floating_address_is_never_announced() -> None:
         links.add_address("eth0", f"{floating}/32")
         with ears_of(ear_on(boards[0], "pi1"), ear_on(boards[1], "pi2", [floating])) as (one, two):
             until(lambda: one.hosts("pi2") == {"10.77.0.2"}, one, two)
-            links.remove_address("eth0", f"{floating}/32")
+            remove_address(links, "eth0", f"{floating}/32")
             links.add_address("eth0", f"{floating}/32")
             links.add_address("eth0", "10.77.0.22/24")
             until(lambda: one.hosts("pi2") == {"10.77.0.2", "10.77.0.22"}, one, two)
@@ -448,7 +449,7 @@ def test_the_watch_is_silent_about_what_is_left_out() -> None:
         watch.has_changed(())
         for address, matters in ((f"{floating}/32", False), ("10.77.0.9/24", True)):
             links.add_address("lo", address)
-            links.remove_address("lo", address)
+            remove_address(links, "lo", address)
             assert select.select([watch], [], [], PATIENCE_S)[0]
             assert watch.has_changed([floating]) is matters
         watch.close()

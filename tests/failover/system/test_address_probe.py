@@ -15,6 +15,7 @@ from picluster.failover.system.address_probe import INTERVAL_NS, TcpProber
 from picluster.power.drill.outage import find_longest_outage, median_round_trip_ms
 from tests.patience import until
 from tests.support.isolation import isolated
+from tests.support.namespaces import remove_address
 
 HERE = ipaddress.IPv4Address("127.0.0.1")
 FLOATING = ipaddress.IPv4Address("10.77.0.100")
@@ -91,7 +92,7 @@ def test_an_address_that_is_taken_away_is_dark_until_it_is_back() -> None:
             links.up(name)
         with TcpProber(FLOATING) as prober:
             until(lambda: len(answered(prober.probes(0))) > ENOUGH, "it refuses, so it is there")
-            there.remove_address("eth0", f"{FLOATING}/24")
+            remove_address(there, "eth0", f"{FLOATING}/24")
             cut_ns = prober.now_ns()  # afterwards: the removal may wait for the kernel's lock
             until(lambda: len(prober.probes(cut_ns)) > 2 * ENOUGH, "it is asked")
             back_ns = prober.now_ns()

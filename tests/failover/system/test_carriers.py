@@ -17,6 +17,7 @@ from picluster.failover.system.address_keeper import KernelAddressKeeper
 from tests.failover.system.scene import BOTH, FLOATING, FLOATING6, INTRUDER, PI, Scene, arrived, host_route, points_to
 from tests.patience import until
 from tests.support.isolation import isolated
+from tests.support.namespaces import add_vlan, remove_address, rename_interface, set_mac
 
 pytestmark = pytest.mark.slow
 
@@ -52,8 +53,8 @@ def check_carrier(scene: Scene, interface: str) -> None:
 def test_a_bridge_carries_an_address() -> None:
     with Scene() as scene:
         scene.pi.add_bridge("br0")
-        scene.pi.remove_address("eth0", "10.77.0.1/24")
-        scene.pi.remove_address("eth0", "fd77::1/64")
+        remove_address(scene.pi, "eth0", "10.77.0.1/24")
+        remove_address(scene.pi, "eth0", "fd77::1/64")
         scene.pi.attach("eth0", "br0")
         scene.pi.add_address("br0", "10.77.0.1/24")
         scene.pi.add_address("br0", "fd77::1/64")
@@ -66,7 +67,7 @@ def without_vlans() -> bool:
         with Links() as links:
             links.add_veth("one", "other")
             try:
-                links.add_vlan("one.7", "one", 7)
+                add_vlan(links, "one.7", "one", 7)
             except OSError as error:
                 return int(error.errno == errno.EOPNOTSUPP)
         return 0
@@ -79,9 +80,9 @@ def without_vlans() -> bool:
 def test_a_vlan_carries_an_address() -> None:
     with Scene() as scene:
         for links, last in ((scene.pi, 1), (scene.client.links, 9), (scene.intruder.links, 66)):
-            links.add_vlan("eth0.7", "eth0", 7)
+            add_vlan(links, "eth0.7", "eth0", 7)
             for address in (f"10.77.0.{last}/24", f"fd77::{last}/64"):
-                links.remove_address("eth0", address)
+                remove_address(links, "eth0", address)
                 links.add_address("eth0.7", address)
             links.up("eth0.7")
         check_carrier(scene, "eth0.7")
@@ -122,7 +123,7 @@ def test_an_interface_under_another_name_is_not_the_one_that_the_inventory_means
         for floating in BOTH:
             assert keeper.hold(floating, scene.lease(60_000))
         scene.pi.down("eth0")
-        scene.pi.rename("eth0", "lan0")
+        rename_interface(scene.pi, "eth0", "lan0")
         scene.pi.up("lan0")
         until(lambda: LinkChanged("eth0", up=False) in keeper.observations(), "the link is told to be down")
         for floating in BOTH:
@@ -132,7 +133,7 @@ def test_an_interface_under_another_name_is_not_the_one_that_the_inventory_means
             assert host_route(floating) not in scene.configured()
             assert not scene.client.answered(floating.address)
         scene.pi.down("lan0")
-        scene.pi.rename("lan0", "eth0")
+        rename_interface(scene.pi, "lan0", "eth0")
         scene.pi.add_address("eth0", "fd77::1/64")  # the kernel took it away with the link, and not the IPv4 one
         scene.pi.up("eth0")
         assert LinkChanged("eth0", up=True) in arrived(keeper)
@@ -164,7 +165,7 @@ def test_a_new_hardware_address_is_announced_as_it_is() -> None:
         keeper = scene.keeper()
         scene.take(keeper, FLOATING)
         until(lambda: points_to(scene, FLOATING, PI), "the client knows the holder")
-        scene.pi.set_mac("eth0", OTHER)
+        set_mac(scene.pi, "eth0", OTHER)
         keeper.announce(FLOATING)
         until(lambda: points_to(scene, FLOATING, OTHER), "the client believes the announcement")
 

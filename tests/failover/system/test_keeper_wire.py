@@ -28,6 +28,7 @@ from tests.failover.system.scene import (
 )
 from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
+from tests.support.namespaces import remove_address
 
 ETH_P_ARP = 0x0806
 
@@ -39,7 +40,7 @@ def test_a_neighbour_believes_the_announcement_at_once() -> None:
             scene.intruder.links.add_address("eth0", host_route(floating))
             assert scene.client.reaches(floating.address)
             assert scene.client.neighbour_mac(floating.address) == INTRUDER
-            scene.intruder.links.remove_address("eth0", host_route(floating))
+            remove_address(scene.intruder.links, "eth0", host_route(floating))
             keeper = scene.keeper()
             assert keeper.hold(floating, scene.lease(60_000))
             keeper.announce(floating)
@@ -59,7 +60,7 @@ def test_a_standby_learns_where_the_address_went() -> None:
             return neighbour_mac(route, FLOATING.address) == CLIENT
 
         until(client_found, "the standby knows the client as the holder")
-        scene.client.links.remove_address("eth0", host_route(FLOATING))
+        remove_address(scene.client.links, "eth0", host_route(FLOATING))
         with scene.intruder.namespace.enter():
             scene.intruder.neighbours().announce("eth0", FLOATING.address)
         until(lambda: neighbour_mac(route, FLOATING.address) == INTRUDER, "the standby believes the announcement")
@@ -121,7 +122,7 @@ def test_questions_come_from_the_pis_own_address_or_not_at_all() -> None:
 
         keeper = scene.keeper()
         assert asked(keeper) >= {("10.77.0.1", "10.77.0.100"), ("10.77.0.1", "10.77.0.66")}
-        scene.pi.remove_address("eth0", "10.77.0.1/24")
+        remove_address(scene.pi, "eth0", "10.77.0.1/24")
         until(lambda: keeper.observations() == [], "the keeper has read what the kernel told")
         assert asked(keeper) == set()
 
@@ -135,7 +136,7 @@ def test_the_holder_is_looked_up_as_by_a_client() -> None:
             assert scene.client.reaches(floating.address)
             assert keeper.look_up(floating)
             assert arrived(keeper) == [ForeignClaim(floating.name, INTRUDER)]
-        scene.pi.remove_address("eth0", "10.77.0.1/24")
+        remove_address(scene.pi, "eth0", "10.77.0.1/24")
 
         def is_silent() -> bool:
             keeper.observations()
@@ -173,7 +174,7 @@ def test_a_foreign_machine_that_only_ever_answers_is_found_while_holding() -> No
             scene.intruder.links.add_address("eth0", host_route(floating))
             # The kernel joins a new address's multicast group only some time after it has said that the address is there.
             until(functools.partial(told, keeper, floating, ahead), "the intruder is told of")
-            scene.intruder.links.remove_address("eth0", host_route(floating))
+            remove_address(scene.intruder.links, "eth0", host_route(floating))
             keeper.close()
 
 
@@ -183,7 +184,7 @@ def test_the_gateway_does_not_learn_a_floating_address_from_the_question():
     with Scene() as scene:
         keeper = scene.keeper()
         keeper.probe(FLOATING)
-        scene.pi.remove_address("eth0", "10.77.0.1/24")
+        remove_address(scene.pi, "eth0", "10.77.0.1/24")
         for address in (FLOATING.address, "10.77.0.1"):
             scene.pi.add_address("eth0", f"{address}/24")
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as voice:

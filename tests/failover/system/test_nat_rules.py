@@ -17,6 +17,7 @@ from picluster.failover.system.gate import Gate
 from tests.failover.system.scene import FLOATING, Scene, host_route
 from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
+from tests.support.namespaces import remove_address
 
 pytestmark = pytest.mark.needs("nft")
 
@@ -115,7 +116,7 @@ def test_a_published_port_answers_during_the_lease_alone() -> None:
         asker.sendto(b"from a container", (VIP, PUBLISHED))
         assert service.recv(100) == b"from a container"
 
-        scene.intruder.links.remove_address("eth0", host_route(FLOATING))
+        remove_address(scene.intruder.links, "eth0", host_route(FLOATING))
         scene.take(keeper, FLOATING)
         assert talk.is_heard()
 

@@ -14,6 +14,7 @@ from picluster.failover.system.address_keeper import KernelAddressKeeper
 from tests.failover.system.scene import BOTH, FLOATING, INTRUDER, MS, Scene, ScriptedClock, host_route, points_to
 from tests.patience import PATIENCE_S, until
 from tests.support.isolation import isolated
+from tests.support.namespaces import remove_address
 
 
 def connected(scene: Scene, floating: FloatingAddress) -> tuple[socket.socket, socket.socket, socket.socket]:
@@ -127,4 +128,4 @@ def test_after_a_power_cut_the_next_holder_ends_the_connection_of_a_client_that_
             with pytest.raises(ConnectionResetError):
                 client.recv(1)
             scene.switch.up("pi-eth0")
-            scene.intruder.links.remove_address("eth0", host_route(floating))
+            remove_address(scene.intruder.links, "eth0", host_route(floating))

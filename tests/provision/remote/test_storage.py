@@ -10,10 +10,11 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from picluster.core.system.network.namespaces import limit_memory, mount_memory, mount_read_only
+from picluster.core.system.network.namespaces import limit_memory, mount_memory
 from picluster.provision.steps import Blob, MakeEnvironment, Write
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 from tests.support.isolation import isolated
+from tests.support.namespaces import mount_read_only
 
 pytestmark = pytest.mark.slow
 

@@ -47,7 +47,6 @@ RTPROT_STATIC = 4
 RTN_UNICAST = 1
 IFLA_ADDRESS = 1
 IFLA_IFNAME = 3
-IFLA_LINK = 5
 IFLA_MASTER = 10
 IFLA_PROTINFO = 12
 IFLA_BRPORT_MODE = 4
@@ -57,7 +56,6 @@ IFLA_NET_NS_FD = 28
 IFLA_INFO_KIND = 1
 IFLA_INFO_DATA = 2
 VETH_INFO_PEER = 1
-IFLA_VLAN_ID = 1
 IFA_ADDRESS = 1
 IFA_LOCAL = 2
 IFA_BROADCAST = 4
@@ -181,13 +179,6 @@ class Links:
             "veth", 0, encode_string(IFLA_IFNAME, name) + encode_mac_attribute(mac), encode_nested(VETH_INFO_PEER, *peer)
         )
 
-    def add_vlan(self, name: str, parent: str, number: int) -> None:
-        """Create an interface for the frames of `parent` with this VLAN number (IEEE 802.1Q), down."""
-        link_attributes = encode_string(IFLA_IFNAME, name) + encode_attribute(
-            IFLA_LINK, NUMBER.pack(self.state(parent).index)
-        )
-        self._create_interface("vlan", 0, link_attributes, encode_attribute(IFLA_VLAN_ID, struct.pack("=H", number)))
-
     def remove(self, name: str) -> None:
         """Delete the interface; a virtual cable disappears with both ends."""
         self._netlink.ask(RTM_DELLINK, 0, self._encode_interface_header(name))
@@ -211,19 +202,9 @@ class Links:
         mode = encode_nested(IFLA_PROTINFO, encode_attribute(IFLA_BRPORT_MODE, b"\1"))
         self._netlink.ask(RTM_SETLINK, 0, INTERFACE.pack(AF_BRIDGE, 0, self.state(name).index, 0, 0) + mode)
 
-    def rename(self, name: str, to: str) -> None:
-        """Rename the interface, which must be down."""
-        self._change_interface(name, encode_string(IFLA_IFNAME, to))
-
-    def set_mac(self, name: str, mac: str) -> None:
-        self._change_interface(name, encode_mac_attribute(mac))
-
     def add_address(self, name: str, address: str) -> None:
         """Add an address with its prefix, such as `10.77.0.11/24` or `fd77::11/64`, usable at once (no DAD)."""
         self._netlink.ask(RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, self._encode_address_request(name, address))
-
-    def remove_address(self, name: str, address: str) -> None:
-        self._netlink.ask(RTM_DELADDR, 0, self._encode_address_request(name, address))
 
     def add_default_route(self, name: str, gateway: str) -> None:
         """Set the IPv4 default route, through this interface, which must be up.

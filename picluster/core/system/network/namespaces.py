@@ -62,18 +62,6 @@ def isolate(*, pids: bool = False, users: bool = True) -> None:
     call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
 
 
-def leave_network() -> None:
-    """Move this process, which must have a single thread, into its own empty network, without changing its user.
-
-    Raises OSError if the system forbids it.
-    """
-    uid = os.getuid()
-    gid = os.getgid()
-    call_libc("unshare", CLONE_NEWNET | (CLONE_NEWUSER if uid else 0))
-    if uid:
-        _write_id_maps(uid, gid, uid, gid)
-
-
 def _write_id_maps(uid: int, gid: int, uid_inside: int, gid_inside: int) -> None:
     # An ordinary user may only map a group after disabling setgroups() (user_namespaces(7)).
     Path("/proc/self/setgroups").write_text("deny", encoding="ascii")
@@ -199,18 +187,6 @@ def mount_overlay(target: Path, layers: Sequence[Path], disk: Path, scratch: Pat
         0,
         f"lowerdir={lower_directories},upperdir={disk},workdir={scratch}".encode(),
     )
-
-
-@contextmanager
-def mount_read_only(directory: Path) -> Iterator[None]:
-    """Make everything below the directory read-only within the block, by a bind mount."""
-    encoded_path = os.fsencode(directory)
-    call_libc("mount", encoded_path, encoded_path, None, MS_BIND, None)
-    try:
-        call_libc("mount", b"none", encoded_path, None, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV, None)
-        yield
-    finally:
-        call_libc("umount2", encoded_path, MNT_DETACH)
 
 
 def describe_missing_namespaces() -> str:

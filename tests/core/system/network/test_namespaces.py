@@ -16,12 +16,12 @@ from picluster.core.system.network.namespaces import (
     NetworkNamespace,
     limit_memory,
     mount_memory,
-    mount_read_only,
     run_isolated,
 )
 from tests.needs import need_ipv6
 from tests.patience import PATIENCE_S
 from tests.support.isolation import isolated, reason_to_skip
+from tests.support.namespaces import mount_read_only, remove_address, set_mac
 
 needs_namespaces = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip() or "has namespaces")
 
@@ -116,12 +116,12 @@ def test_unplugged_switched_off_and_removed() -> None:
         links.down("right")
         assert not links.state("left").up
         links.detach("left")
-        links.set_mac("right", "dc:a6:32:0a:0b:0c")
+        set_mac(links, "right", "dc:a6:32:0a:0b:0c")
         assert links.state("right").mac == "dc:a6:32:0a:0b:0c"
         links.add_address("right", "10.77.0.1/24")
         (address,) = [address for address in links.addresses() if not address.interface.is_link_local]
         assert (str(address.interface), address.index) == ("10.77.0.1/24", links.state("right").index)
-        links.remove_address("right", "10.77.0.1/24")
+        remove_address(links, "right", "10.77.0.1/24")
         assert address.interface not in [left.interface for left in links.addresses()]
         links.remove("left")
         with pytest.raises(OSError, match="No such device"):
