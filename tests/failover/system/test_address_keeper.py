@@ -20,6 +20,7 @@ from picluster.failover.system.gate import Gate
 from tests.failover.system.scene import BOTH, FLOATING, FLOATING6, MS, Scene, arrived, host_route, tables
 from tests.patience import until
 from tests.support.isolation import isolated, unprivileged
+from tests.support.namespaces import remove_address
 
 pytestmark = pytest.mark.slow
 
@@ -72,7 +73,7 @@ def test_an_address_that_somebody_removes_is_noticed_and_put_back() -> None:
         keeper = scene.keeper()
         for floating in BOTH:
             assert keeper.hold(floating, scene.lease(60_000))
-            scene.pi.remove_address("eth0", host_route(floating))
+            remove_address(scene.pi, "eth0", host_route(floating))
             assert arrived(keeper) == [AddressRemoved(floating.name)]
             scene.take(keeper, floating)
             keeper.let_go(floating)
@@ -202,7 +203,7 @@ def goes_too(scene: Scene, keeper: KernelAddressKeeper, floating: FloatingAddres
         assert keeper.observations() == []
         return host_route(floating) not in scene.configured()
 
-    scene.pi.remove_address("eth0", OWN[floating.name])
+    remove_address(scene.pi, "eth0", OWN[floating.name])
     until(gone, f"{floating.address} goes as well")
 
 
