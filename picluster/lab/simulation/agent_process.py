@@ -78,7 +78,6 @@ class Process:
             remembered={name: record for name, record in remembered.items() if name},
         )
         self.member.report_to(shared.oracle, shared.timeline, host.clock)
-        self.member.is_older = host.name in shared.older
         self._peers = PeerViews()
         self.effects = EffectRunner(host, shared, run, self.member, self._peers, self.submit_order)
         self._send_heartbeats()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
@@ -12,7 +11,7 @@ from picluster.core.majority import GATEWAY
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.events import Event, EventKind
 from picluster.core.model.executor_messages import Request, Task
-from picluster.core.model.messages import FencingMessage, Grant, LeaseMessage, Release
+from picluster.core.model.messages import FencingMessage, LeaseMessage, Release
 from picluster.failover.effects import (
     Answer,
     AskGateway,
@@ -135,16 +134,7 @@ class EffectRunner:
                 self._host.executor.submit_request(self._requests.build_kill_request(address))
 
     def send(self, receiver: str, message: LeaseMessage | FencingMessage | Beat) -> None:
-        """Send a message over the simulated network, and report releases to the safety checker.
-
-        Grants from or to a node of an older release lose their `alone_ms`.
-        """
-        if (
-            isinstance(message, Grant)
-            and message.alone_ms
-            and not self._shared.older.isdisjoint((self._host.name, receiver))
-        ):
-            message = replace(message, alone_ms=0)
+        """Send a message over the simulated network, and report releases to the safety checker."""
         if isinstance(message, Release):
             self._shared.oracle.check_release_sent(self._timeline.now_ns, message.address, self._host.name)
             floating = self._member.configuration.find_address(message.address)

@@ -78,8 +78,6 @@ class Plan:
     """Whether all nodes start together and without faults, so that the addresses have to be spread evenly."""
     sluggishness: float
     """The probability of a delay between two effects of a process."""
-    older: frozenset[str] = frozenset()
-    """The nodes that are not upgraded yet."""
 
     @property
     def longest_lease_ns(self) -> int:
@@ -117,9 +115,7 @@ def draw_plan(chance: Random, only: frozenset[str] | None = None, *, services: b
         sluggishness=chance.choice((0.0, 0.02, 0.1, 0.3)),
     )
     final_addresses = tuple(replace(floating, drained=chance.random() < 0.3) for floating in configuration.addresses)
-    older_share = chance.choice((0.0, 0.0, 0.4))
-    older = frozenset(name for name in nodes if chance.random() < older_share)
-    return replace(plan, configuration=replace(configuration, addresses=final_addresses), older=older)
+    return replace(plan, configuration=replace(configuration, addresses=final_addresses))
 
 
 def _maybe_add_service(chance: Random, timing: Timing, floating: FloatingAddress) -> FloatingAddress:

@@ -45,7 +45,6 @@ class Machine:
         self.executor = Executor(
             name, self.clock, self._timeline, shared.oracle, Random(chance.getrandbits(64)), shared.executor_rules
         )
-        self.executor.can_pause = name not in shared.older
         self.executor.register_services(configuration)
         self.executor.note = self._write_transcript
         self.executor.on_left = self._on_services_stopped

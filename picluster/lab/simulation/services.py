@@ -66,7 +66,6 @@ class Executor:
         self._permits: dict[str, Permit] = {}
         self._leases: dict[str, ServiceLease] = {}
         """The leases that the agent has recorded for the executor, by address."""
-        self.can_pause = True
         self._rules = rules
         self._lifecycle = rules()
         self._frozen_until_ns = 0
@@ -79,7 +78,7 @@ class Executor:
 
     def task_of(self, address: str) -> Task:
         """Return the task for an address's service. In simulations each address has at most one."""
-        return Task(address, f"{address}.service", may_pause=self.can_pause and address != NEVER_PAUSED)
+        return Task(address, f"{address}.service", may_pause=address != NEVER_PAUSED)
 
     def list_paused_services(self) -> list[str]:
         return [name for name, program in self._programs.items() if program.frozen and program.alive]
@@ -110,7 +109,7 @@ class Executor:
     def submit_request(self, request: Request | None) -> None:
         """Queue a request of the agent, which is handled in order after a short delay. None is ignored. If this executor can
         pause services, a `Hold` updates the address's lease at once."""
-        if isinstance(request, Hold) and self.can_pause:
+        if isinstance(request, Hold):
             self._leases[request.address] = ServiceLease(request.until_ns, request.alone_since_ns)
         if request is not None:
             self._waiting.append(request)

@@ -51,8 +51,6 @@ class Surroundings:
     """The probability of a delay between two steps of a process."""
     post: dict[str, Callable[[Packet], None]] = field(default_factory=dict)
     """The function that delivers a datagram, by node."""
-    older: frozenset[str] = frozenset()
-    """Nodes that behave as release 0.5.0: they pause nothing, wait for no holder, and their grants have no history."""
     foreign: set[str] = field(default_factory=set)
     """Addresses that a machine outside the cluster uses."""
     cut_power: Callable[[str, Callable[[], None]], None] = lambda _node, _done: None
@@ -63,10 +61,8 @@ class Surroundings:
     """The function that is called with a node whose agent has started."""
     moves: Counter[str] = field(default_factory=Counter)
     """How often an address was taken, by cause."""
-    has_bundles: bool = False
-    """Whether the claims or grants that a node sends to a peer at one moment are lost, delayed and repeated together."""
     _last_bundles: dict[tuple[str, str], tuple[int, list[int]]] = field(default_factory=dict)
-    """The time and the delays of the last such datagram, by sender and receiver."""
+    """The time and the delays of the last claims or grants, by sender and receiver. Those of one moment share a datagram."""
 
     def send(self, receiver: str, packet: Packet) -> None:
         """Send one datagram, which may be lost, late or repeated."""
@@ -76,7 +72,7 @@ class Surroundings:
 
     def _draw_delays_ns(self, receiver: str, packet: Packet) -> Iterable[int]:
         ends = packet.sender, receiver
-        if not (self.has_bundles and isinstance(packet.message, Claim | Grant) and self.older.isdisjoint(ends)):
+        if not isinstance(packet.message, Claim | Grant):
             return self.network.draw_delays_ns(*ends)
         if ends not in self._last_bundles or self._last_bundles[ends][0] != self.timeline.now_ns:
             self._last_bundles[ends] = self.timeline.now_ns, list(self.network.draw_delays_ns(*ends))

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Claim, FencingMessage, Grant, LeaseMessage, Refusal, Release
 from picluster.core.model.timing import grant_length_ns
 from picluster.failover.effects import Effect, Send
@@ -20,13 +17,6 @@ class Witnessed(Member):
 
     Votes for the node itself are never sent as datagrams, and so are reported here as well.
     """
-
-    is_older = False
-
-    def _update_holder_waits(self, now_ns: int, peers: Mapping[str, PeerView]) -> None:
-        """Track the holders among the peers as `Member` does, unless this node imitates an older release."""
-        if not self.is_older:
-            super()._update_holder_waits(now_ns, peers)
 
     def report_to(self, oracle: Oracle, timeline: Timeline, clock: DriftingClock) -> None:
         self._oracle = oracle

@@ -83,8 +83,6 @@ class World:
             chance=self._create_random("processes"),
             member_kind=make_witnessed_class(member_kind),
             executor_rules=executor_rules,
-            older=self.plan.older,
-            has_bundles=seed % 2 == 0,  # the others stand for nodes of 0.7.0
             journal=None if write is None else Journal(timeline, write),
         )
         configuration = self.plan.configuration

@@ -27,12 +27,12 @@ RESUMED = [("pi1", "resumed")]
 class Home:
     """pi1 runs an app, and pi2 could."""
 
-    def __init__(self, nodes=PIS, older=(), **rules):
+    def __init__(self, nodes=PIS, **rules):
         candidates = tuple(Candidate(name, 200 - place) for place, name in enumerate(nodes[:2]))
         address = ipaddress.ip_address("192.0.2.100")
         web = FloatingAddress("web", address, "eth0", candidates, timing=derive_address_timing(Timing(), 3_000), once=True)
         configuration = Configuration(1, nodes, (web,), Timing())
-        plan = Plan(nodes, configuration, NetworkFaults(100_000, 100_000), {}, 0, 0, 0, True, 0.0, frozenset(older))
+        plan = Plan(nodes, configuration, NetworkFaults(100_000, 100_000), {}, 0, 0, 0, True, 0.0)
         self.world = World(1, plan=plan, **rules)
         self.pis = self.world.machines
         self.oracle = self.world.shared.oracle
@@ -123,19 +123,9 @@ def test_a_holder_on_standby_is_not_waited_for():
     assert home.run(2) == [("pi2", "started")]
 
 
-@pytest.mark.parametrize(
-    ("older", "restarted", "how"),
-    [
-        ((), ("pi1",), "resumed"),
-        ((), ("pi3",), "resumed"),
-        ((), ("pi2", "pi3"), "started"),
-        (("pi3",), (), "resumed"),
-        (("pi3",), ("pi2",), "started"),
-        (("pi1",), (), "started"),
-    ],
-)
-def test_it_goes_on_only_if_a_majority_remembers(older, restarted, how):
-    home = Home(older=older)
+@pytest.mark.parametrize(("restarted", "how"), [(("pi1",), "resumed"), (("pi3",), "resumed"), (("pi2", "pi3"), "started")])
+def test_it_goes_on_only_if_a_majority_remembers(restarted, how):
+    home = Home()
     home.ports(*PIS, up=False)
     home.run(6)
     for name in restarted:
@@ -212,9 +202,8 @@ def after_an_unseen_successor(*, restarts, **rules):
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.parametrize("older", [(), ("pi2",), ("pi3",), ("pi2", "pi3")])
-def test_an_app_starts_anew_after_a_successor_that_its_pi_has_never_heard(restarts, older):
-    assert after_an_unseen_successor(restarts=restarts, older=older) == ([("pi1", "started")], [])
+def test_an_app_starts_anew_after_a_successor_that_its_pi_has_never_heard(restarts):
+    assert after_an_unseen_successor(restarts=restarts) == ([("pi1", "started")], [])
 
 
 @pytest.mark.parametrize(
