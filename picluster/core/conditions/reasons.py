@@ -79,9 +79,6 @@ class Code(enum.Enum):
     VOLUME_FULL = "volume-full"
     LAYER_LARGE = "layer-large"
     DAMAGE_FOUND = "damage-found"
-    DATA_OUTSIDE = "data-outside"
-    LAYER_SET_ASIDE = "layer-set-aside"
-    LAYER_UNKNOWN = "layer-unknown"
     FRESH_LAYER = "fresh-layer"
     LAYER_NOT_KEPT = "layer-not-kept"
     CERTIFICATE_AWAITED = "certificate-awaited"
@@ -89,6 +86,7 @@ class Code(enum.Enum):
     CERTIFICATE_MISSING = "certificate-missing"
     CERTIFICATE_NOT_RENEWED = "certificate-not-renewed"
     # what is wrong with a node
+    CANNOT_HOLD = "cannot-hold"
     LINK_LOSSY = "link-lossy"
     NO_BROADCASTS = "no-broadcasts"
     ADDRESS_OUTSIDE = "address-outside"
@@ -163,15 +161,13 @@ SENTENCES = {
     Code.VOLUME_FULL: "volume {} is full",
     Code.LAYER_LARGE: "volume {} is running out of room on {}: {} has {} outside its mounts",
     Code.DAMAGE_FOUND: "damaged data was found on {}",
-    Code.DATA_OUTSIDE: "a takeover would lose {} outside its volumes, in {}",
-    Code.LAYER_SET_ASIDE: "it has restarted without {} from outside its volumes, in {}",
-    Code.LAYER_UNKNOWN: "its files outside its volumes cannot be checked",
     Code.FRESH_LAYER: "its earlier files outside its mounts are set aside, since {}",
     Code.LAYER_NOT_KEPT: "its files outside its mounts have no replica or backup, since its volume {}",
     Code.CERTIFICATE_AWAITED: "waiting for a certificate for {}",
     Code.CERTIFICATE_UNSAVED: "no certificate for {} can be installed: {}",
     Code.CERTIFICATE_MISSING: "no certificate for {}: {}",
     Code.CERTIFICATE_NOT_RENEWED: "{} was not renewed: {}",
+    Code.CANNOT_HOLD: "cannot hold {}: {}",
     Code.LINK_LOSSY: "its link loses about {} % of its packets",
     Code.NO_BROADCASTS: "{} at {} does not answer broadcasts",
     Code.ADDRESS_OUTSIDE: "{} lies outside its network {}",
@@ -184,8 +180,9 @@ SENTENCES = {
     Code.LAST_MAJORITY: "too few Pis would be left for a majority",
     Code.REHEARSAL_FAILED: "it has failed its rehearsal",
 }
-"""The sentence for each code. A reason with any other code carries its text as its value. Agents of 0.3.0 get these
-sentences, and decide by some of them."""
+"""The sentence for each code, which no program reads. A reason with any other code carries its text as its value."""
+ADDRESS_SEPARATOR = ", "
+"""Joins the names in the first value of `CANNOT_HOLD`."""
 NEW_VOLUME = "new"
 """The second value of `DATA_WAITS` for a volume that has never been used."""
 BY_WALL_CLOCK = "wall-clock"

@@ -79,8 +79,7 @@ class Volume:
     was: str | None = field(default=None, compare=False)
     """The volume whose data it gets when it begins; empty: the owner wants it to begin empty."""
     grows: bool = False
-    """Whether it takes space from the card as it needs it, since no size is written. Then only nodes with 0.5.0 or earlier
-    use `size_mb`."""
+    """Whether it takes space from the card as it needs it, since no size is written. Then `size_mb` is no limit."""
 
     @property
     def reserved_mb(self) -> int:
@@ -234,7 +233,7 @@ class Network:
     hostname: str = ""
     hosts: tuple[Host, ...] = ()
     implied_hosts: tuple[Host, ...] = ()
-    """More hosts, which Docker gives unasked. They do not count for a version, since picluster 0.5.0 lacked them."""
+    """More hosts, which Docker gives unasked. They do not count for a version, whose stored hash must not change."""
     is_address_implied: bool = False
     """Whether the container has a fixed address only for the sake of `implied_hosts`."""
     dns_servers: tuple[str, ...] = ()
