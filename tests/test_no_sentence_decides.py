@@ -13,7 +13,7 @@ import picluster
 from picluster.core.conditions.reasons import SENTENCES
 
 ROOT = Path(picluster.__file__).parent
-READS_OLD_NOTES = "core/conditions/notes.py"
+READS_OLD_NOTES = "core/conditions/previous_release.py"
 WITHOUT_REPORTS = ("cards/", "jobs/", "provision/")
 """Their notes are no reports of the cluster. Sentences of reports are still refused there."""
 FIELDS = {"note", "notice", "notices", "hindrance", "cure", "fix", "advice"}

@@ -224,7 +224,7 @@ class Agent:
             self._carry_out(self.member.set_problem(self.ports.clock.now_ns(), "rights", missing_rights))
         self._carry_out(self.placement.review_interfaces(self.ports.clock.now_ns(), self.member))
         for gap in self.ports.keeper.list_missing_protections():
-            self.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
+            self.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, str(gap)))
 
     # ── the loop ────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -477,8 +477,8 @@ class Agent:
             *self.ports.keeper.list_missing_protections(),
             *self.placement.list_notices(),
             *self.messenger.list_notices(now_ns),
+            *self._network.reachability.list_failures(),
         )
-        notices += tuple(self._network.reachability.describe_failures())
         valid_reports = self._last_takeovers.drop_outdated_holds(peer_reports, now_ns)
         known_holders = self.member.find_other_holders(now_ns)
         if nodes_only:
@@ -536,11 +536,11 @@ class Agent:
         identity = self.messenger.identity
         member = self.member
         holds = member.report_leases(now_ns)
-        notes = (
-            member.fitness.note,
-            self._network.lossy_link.note,
-            *self._network.reachability.describe_failures(),
-            self.placement.note,
+        reasons = (
+            *member.fitness.reasons,
+            self._network.lossy_link.reason,
+            *self._network.reachability.list_failures(),
+            *self.placement.reasons,
         )
         return Heartbeat(
             role=identity.role,
@@ -551,7 +551,7 @@ class Agent:
             uptime_us=(now_ns - self._started_ns) // 1_000,
             version=__version__,
             challenge=0,
-            note="; ".join(filter(None, notes)),
+            reasons=tuple(filter(None, reasons)),
             holds=holds,
             vitals=self.local_status.get_vitals(now_ns),
             identifying=self.local_status.is_identifying(now_ns),

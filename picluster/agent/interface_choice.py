@@ -88,7 +88,7 @@ def find_address_outside_subnet(
 ) -> Reason | None:
     """Return a reason that names the first floating IPv4 address outside all subnets of this machine, or None.
 
-    Nobody reaches such an address, as behind a new router. One is enough for the short note of a heartbeat.
+    Nobody reaches such an address, as behind a new router. One is enough for a heartbeat.
     """
     floating_ips = {floating.address for floating in addresses}
     networks = {
@@ -150,8 +150,8 @@ class AddressInterfaces:
         """When the next check is due."""
         self._better_since_ns: dict[tuple[str, str], int] = {}
         """Since when a held address could be on a better interface, by address and that interface."""
-        self.note = ""
-        """The heartbeat's note on an address that lies outside the node's network or is its own, and on Wi-Fi."""
+        self.reasons: tuple[Reason, ...] = ()
+        """The heartbeat's reasons on an address that lies outside the node's network or is its own, and on Wi-Fi."""
         self.networks: Networks = ()
         """The subnets of this machine at the last check, the best first."""
         self.use_inventory(inventory)
@@ -263,7 +263,7 @@ class AddressInterfaces:
         self._changed = frozenset()
         self.networks = rank_networks(interfaces)
         unsaid = [sentence for sentence in misplaced.values() if sentence not in obstacles.values()]
-        self.note = "; ".join((*unsaid, *map(str, self._list_reasons(interfaces))))
+        self.reasons = (*(make_reason(Code.OTHER, text) for text in unsaid), *self._list_reasons(interfaces))
         return [*member.set_obstacles(now_ns, obstacles), *effects, *self._report_new_notices()]
 
     def _can_stay(self, floating: FloatingAddress, interfaces: Iterable[NetworkInterface]) -> bool:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from itertools import combinations
 
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import Event, EventKind, Severity
@@ -50,8 +50,8 @@ class LossyLink:
     """The verdict on whether one node's link loses packets, and the pace of its handovers."""
 
     def __init__(self, node: str) -> None:
-        self.note = ""
-        """The verdict, for users and peers; empty while the link is good."""
+        self.reason: Reason | None = None
+        """The verdict, for users and peers; None while the link is good."""
         self.clean_peers: frozenset[str] = frozenset()
         """While the link is lossy: the peers whose links are known to be good."""
         self._node = node
@@ -64,11 +64,11 @@ class LossyLink:
     def update_verdict(
         self, now_ns: int, hearings: Collection[Hearing], peers: Mapping[str, Heartbeat], heartbeat_ns: int
     ) -> None:
-        """Decide whether this node's own link loses packets, and set `note` and `clean_peers` accordingly.
+        """Decide whether this node's own link loses packets, and set `reason` and `clean_peers` accordingly.
 
         `hearings` tell how this node receives its peers, and `peers` are the latest heartbeats of the other live nodes.
         `heartbeat_ns`, the time between heartbeats, sets how long a suspicion must last over several calls before it counts.
-        After `RECOVERY_NS` with little loss, `note` and the recorded handovers are cleared.
+        After `RECOVERY_NS` with little loss, `reason` and the recorded handovers are cleared.
         """
         inbound = {hearing.node: hearing for hearing in hearings}
         outbound = {
@@ -82,7 +82,7 @@ class LossyLink:
         if min(losses, default=100) >= LOSSY_PERCENT // 2:
             self._lossy_ns = now_ns
         elif now_ns - self._lossy_ns >= RECOVERY_NS:
-            self.note = ""
+            self.reason = None
             self._handovers.clear()
         self.clean_peers = frozenset()
         if min(losses, default=0) < LOSSY_PERCENT or not (
@@ -100,13 +100,13 @@ class LossyLink:
         if now_ns - suspicion.since_ns >= patience_ns and _is_measured_anew(suspicion.sequences, sequences):
             self.clean_peers = self._suspicion.clean
             median = sorted(losses)[(len(losses) - 1) // 2]
-            self.note = self.note or str(make_reason(Code.LINK_LOSSY, round(median, -1)))
+            self.reason = self.reason or make_reason(Code.LINK_LOSSY, round(median, -1))
 
     def build_event(self) -> Event:
         """Return the event which says that this node's link loses packets, or no longer does."""
-        if not self.note:
+        if not self.reason:
             return Event(EventKind.FITNESS, Severity.INFO, "its link no longer loses packets")
-        text = f"{self.note}, so other nodes are preferred. Check its cable and its port on the switch"
+        text = f"{self.reason}, so other nodes are preferred. Check its cable and its port on the switch"
         return Event(EventKind.FITNESS, Severity.WARNING, text, reason="lossy-link")
 
     def is_handover_due(self, now_ns: int, held: Held) -> bool:

@@ -13,8 +13,8 @@ from random import Random
 
 from picluster import __version__
 from picluster.agent.observation.peer_events import PeerEvents
-from picluster.core.conditions.notes import split_wifi_note
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.previous_release import format_node_note, parse_node_note
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import ALL_DESCRIPTORS, Datagrams
 from picluster.core.model.discovered_agent import DiscoveredAgent
@@ -26,12 +26,12 @@ from picluster.core.model.messages import (
     Bundle,
     Claim,
     DataReports,
-    Dead,
     Envelope,
     Fragment,
     Grant,
     Hearing,
     Heartbeat,
+    Ignored,
     Message,
     Probe,
     Services,
@@ -41,11 +41,10 @@ from picluster.errors import WireError
 from picluster.failover.configuration_step import supersedes
 from picluster.failover.membership.path_choice import Networks
 from picluster.failover.membership.peer_link import PeerLink, silent_after_ns
-from picluster.failover.wire import Codec, Keyring, WireFault
+from picluster.failover.wire import LONGEST_NOTE, Codec, Keyring, WireFault
 from picluster.failover.wire.body import MOST_BUNDLED
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
-from picluster.failover.wire.releases import FIRST_RELEASE, find_wire_support
-from picluster.failover.wire.vitals import trim_vitals_for_release
+from picluster.failover.wire.releases import find_wire_support
 
 OBSERVER_HINTS = 3
 """Endpoints that are tried for one dashboard: each costs a datagram a heartbeat, and anybody may say that it is one."""
@@ -131,8 +130,6 @@ class Messenger:
         targets = link.choose_endpoints(now_ns, search=isinstance(message, Heartbeat))
         if not targets:
             return
-        if isinstance(message, Grant) and message.alone_ms and not _knows_grant_history(link.heartbeat):
-            message = replace(message, alone_ms=0)
         identity = self.identity
         envelope = Envelope(identity.node, identity.incarnation, to, link.next_sequence(now_ns), link.echo, message)
         datagram = self._codec.encode(envelope)
@@ -140,12 +137,9 @@ class Messenger:
             self._datagrams.send(endpoint, datagram)
 
     def send_together(self, now_ns: int, to: str, messages: Sequence[Claim | Grant]) -> None:
-        """Send the messages in as few datagrams as the peer can read. A silent one may come back with older software."""
-        link = self.links.get(to)
-        heartbeat = link.heartbeat if link is not None and link.is_heard(now_ns) else None
-        size = MOST_BUNDLED if heartbeat and find_wire_support(heartbeat.version).bundles else 1
-        for first in range(0, len(messages), size):
-            part = tuple(messages[first : first + size])
+        """Send the messages in as few datagrams as possible."""
+        for first in range(0, len(messages), MOST_BUNDLED):
+            part = tuple(messages[first : first + MOST_BUNDLED])
             self.send(now_ns, to, Bundle(part) if len(part) > 1 else part[0])
 
     def review_paths(self, now_ns: int, peers: Iterable[str], networks: Networks) -> None:
@@ -153,7 +147,7 @@ class Messenger:
         does, so that they cannot disagree."""
         for link in (self.links[peer] for peer in peers if peer in self.links and peer > self.identity.node):
             heartbeat = link.heartbeat
-            if heartbeat and heartbeat.role is not Role.OBSERVER and find_wire_support(heartbeat.version).fallbacks:
+            if heartbeat and heartbeat.role is not Role.OBSERVER:
                 for target, probe in link.review_path(now_ns, networks).items() if link.is_heard(now_ns) else ():
                     self._send_unsequenced(target, link.peer, probe)
 
@@ -169,46 +163,24 @@ class Messenger:
         for link in (self.links[peer] for peer in peers if peer in self.links):
             peer_hearing = None if link.peer in covered_nodes else link.make_hearing(now_ns)
             hearings = common_hearings if peer_hearing is None else (peer_hearing, *common_hearings)
-            # One that is silent may come back with older software.
-            version = link.heartbeat.version if link.heartbeat is not None and link.is_heard(now_ns) else FIRST_RELEASE
-            vitals = trim_vitals_for_release(heartbeat.vitals, version)
-            note = heartbeat.note if find_wire_support(version).fallbacks else split_wifi_note(heartbeat.note)[0]
-            message = replace(heartbeat, challenge=link.challenge, hearings=hearings, vitals=vitals, note=note)
+            message = replace(heartbeat, challenge=link.challenge, hearings=hearings)
+            if message.reasons and not _reads_reasons(now_ns, link):
+                message = replace(message, reasons=(), note=format_node_note(message.reasons, LONGEST_NOTE))
             self.send(now_ns, link.peer, message)
 
     def send_services(self, now_ns: int, services: Services) -> None:
-        """Send the summary of this node's services to all peers whose release can read it."""
-        peers = [
-            name
-            for name, link in self.links.items()
-            if link.heartbeat and find_wire_support(link.heartbeat.version).services
-        ]
-        self._send_report(now_ns, services, peers)
+        """Send the summary of this node's services to all peers that were ever heard. A silent one may still hear it."""
+        self._send_report(now_ns, services, [name for name, link in self.links.items() if link.heartbeat])
 
     def send_data_reports(self, now_ns: int, reports: DataReports) -> None:
-        """Send the reports on this node's data to all live peers whose release can read them."""
-        self._send_report(now_ns, reports, self.list_peers_since_0_3(now_ns))
+        """Send the reports on this node's data to all live peers."""
+        self._send_report(now_ns, reports, self.get_live_heartbeats(now_ns))
 
     def _send_report(self, now_ns: int, report: Services | DataReports, peers: Collection[str]) -> None:
-        """Send a report to the peers: whole, in fragments, from release 0.4.0 on; to older ones what fits into one
-        datagram."""
-        heartbeats = self.get_live_heartbeats(now_ns)
-        fragment_readers = {
-            name for name in peers if name in heartbeats and find_wire_support(heartbeats[name].version).fragments
-        }
-        fragments = split_into_fragments(report) if fragment_readers else []
+        fragments = split_into_fragments(report) if peers else []
         for name in peers:
-            for message in fragments if name in fragment_readers else (report,):
-                self.send(now_ns, name, message)
-
-    def list_peers_since_0_3(self, now_ns: int) -> list[str]:
-        """Return the live peers that know the messages of release 0.3.0. A silent peer may come back with older
-        software."""
-        return [
-            name
-            for name, heartbeat in self.get_live_heartbeats(now_ns).items()
-            if find_wire_support(heartbeat.version).data_reports
-        ]
+            for fragment in fragments:
+                self.send(now_ns, name, fragment)
 
     def list_hearings(self, now_ns: int) -> tuple[Hearing, ...]:
         """Return the statistics, such as loss and age, on how this node receives each of its peers."""
@@ -240,18 +212,18 @@ class Messenger:
         datagrams."""
         for source, datagram in self._datagrams.receive(readable):
             try:
-                envelope = self._codec.decode(datagram)
+                envelope = _convert_note(self._codec.decode(datagram))
             except WireError as error:
                 self.counters[error.kind] += 1
                 continue
             fault = self._accept_envelope(now_ns, source, envelope)
             if isinstance(envelope.message, Heartbeat) and Role.OBSERVER not in (envelope.message.role, self.identity.role):
-                self._detect_missed_recovery(now_ns, source, envelope, envelope.message, is_believed=not fault)
+                self._detect_missed_recovery(source, envelope, envelope.message, is_believed=not fault)
             if fault:
                 self.counters[fault] += 1
             elif isinstance(envelope.message, Fragment):
                 yield from self._add_fragment(now_ns, envelope, envelope.message)
-            elif not isinstance(envelope.message, Probe):
+            elif not isinstance(envelope.message, Probe | Ignored):
                 yield envelope
 
     def _add_fragment(self, now_ns: int, envelope: Envelope, fragment: Fragment) -> Iterator[Envelope]:
@@ -272,14 +244,13 @@ class Messenger:
             yield replace(envelope, message=report)
 
     def _detect_missed_recovery(
-        self, now_ns: int, source: Endpoint, envelope: Envelope, heartbeat: Heartbeat, *, is_believed: bool
+        self, source: Endpoint, envelope: Envelope, heartbeat: Heartbeat, *, is_believed: bool
     ) -> None:
         """Compare a heartbeat's epoch with this node's: note a recovery that this node missed, or tell nodes that missed
         one.
 
         The seal is proof enough: a recovery is never undone, so a replay tells the truth as well. `is_believed` says whether
-        the datagram was accepted. If not, an outdated sender gets a bare heartbeat with this epoch. If so, and it holds
-        addresses, the outdated nodes are told that it is dead.
+        the datagram was accepted. If not, an outdated sender gets a bare heartbeat with this epoch.
         """
         identity = self.identity
         epoch = self.inventory.configuration.epoch
@@ -289,11 +260,6 @@ class Messenger:
         elif supersedes(epoch, heartbeat.epoch) and not is_believed:
             bare_heartbeat = Heartbeat(identity.role, epoch, False, False, False, 0, __version__, 0)
             self._send_unsequenced(source, envelope.sender, bare_heartbeat)
-        elif supersedes(epoch, heartbeat.epoch) and heartbeat.holds:
-            # Agents of 0.3.0 know no recovery. They end the leases of a node that they are told is dead, also their own.
-            for name, peer_heartbeat in self.get_live_heartbeats(now_ns).items():
-                if supersedes(epoch, peer_heartbeat.epoch) and peer_heartbeat.role is not Role.OBSERVER:
-                    self.send(now_ns, name, Dead(envelope.sender, envelope.incarnation))
 
     def record_sightings(self, now_ns: int, sightings: Iterable[DiscoveredAgent]) -> None:
         """Record the agents that mDNS has found: pass their endpoints to the links, and add links to new observers."""
@@ -382,8 +348,8 @@ class Messenger:
         live_nodes = self.list_live_peers(now_ns) | {self.identity.node}
         return tuple(voter for voter in self.inventory.configuration.voters if voter in live_nodes)
 
-    def list_notices(self, now_ns: int) -> Iterator[str]:
-        """Yield sentences for users on unreadable datagrams, nodes that the inventory lacks, and other clusters.
+    def list_notices(self, now_ns: int) -> Iterator[Reason | str]:
+        """Yield notices for users on unreadable datagrams, nodes that the inventory lacks, and other clusters.
 
         A wrong key looks like silence, so unreadable datagrams are mentioned while a node is missing. An unknown node is
         mostly one that the inventory forgot, or spells differently.
@@ -391,7 +357,7 @@ class Messenger:
         if not self.list_live_peers(now_ns).issuperset(set(self.inventory.node_names) - {self.identity.node}):
             for fault, advice in ADVICE.items():
                 if self.counters[fault]:
-                    yield str(make_reason(Code.DATAGRAMS_DROPPED, self.counters[fault], advice))
+                    yield make_reason(Code.DATAGRAMS_DROPPED, self.counters[fault], advice)
         for name in self._sightings.find_unknown_nodes(now_ns):
             yield f"{name} claims to belong to this cluster, but is not in the inventory"
         for name in self._sightings.other_clusters(now_ns):
@@ -422,13 +388,22 @@ class Messenger:
                 self._fragments.pop(name, None)
 
 
-def _knows_grant_history(heartbeat: Heartbeat | None) -> bool:
-    """Return whether the heartbeat's sender runs a release that can read the field `alone_ms` of a grant."""
-    return heartbeat is not None and find_wire_support(heartbeat.version).grant_history
+def _reads_reasons(now_ns: int, link: PeerLink) -> bool:
+    """Return whether the peer is known to read the reasons in a heartbeat. A silent one may come back with 0.9.0."""
+    heartbeat = link.heartbeat
+    return heartbeat is not None and link.is_heard(now_ns) and find_wire_support(heartbeat.version).heartbeat_reasons
+
+
+def _convert_note(envelope: Envelope) -> Envelope:
+    """Return the envelope with reasons in place of its heartbeat's note, if it has one."""
+    message = envelope.message
+    if isinstance(message, Heartbeat) and message.note:
+        return replace(envelope, message=replace(message, note="", reasons=parse_node_note(message.note)))
+    return envelope
 
 
 def _is_news(before: Heartbeat, heartbeat: Heartbeat) -> bool:
-    """Return whether a peer's addresses, fitness, standby, leaving or note have changed between its two heartbeats.
+    """Return whether a peer's addresses, fitness, standby, leaving or reasons have changed between its two heartbeats.
 
     Such a change affects the order among candidates, or has to be reported.
     """
@@ -436,6 +411,6 @@ def _is_news(before: Heartbeat, heartbeat: Heartbeat) -> bool:
     return (
         held_before_us.keys() != {held.address for held in heartbeat.holds}
         or any(held.held_for_us < held_before_us[held.address] for held in heartbeat.holds)
-        or (before.fit, before.standby, before.leaving, before.note)
-        != (heartbeat.fit, heartbeat.standby, heartbeat.leaving, heartbeat.note)
+        or (before.fit, before.standby, before.leaving, before.reasons)
+        != (heartbeat.fit, heartbeat.standby, heartbeat.leaving, heartbeat.reasons)
     )

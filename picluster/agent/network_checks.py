@@ -41,8 +41,8 @@ class NetworkChecks:
         names = inventory.node_names
         peers = {name: heartbeat for name, heartbeat in self._messenger.get_live_heartbeats(now_ns).items() if name in names}
         link.update_verdict(now_ns, self._messenger.list_hearings(now_ns), peers, inventory.heartbeat_ns)
-        if bool(link.note) != self._member.lossy:
-            self._member.lossy = bool(link.note)
+        if bool(link.reason) != self._member.lossy:
+            self._member.lossy = bool(link.reason)
             self._emit(link.build_event())
         for held in self._member.report_leases(now_ns):
             if link.is_handover_due(now_ns, held):

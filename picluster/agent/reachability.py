@@ -3,13 +3,13 @@
 A client that joins the network resolves the address by a broadcast. Some access points stop forwarding broadcasts to a
 station while they still forward its unicast traffic: then the holder renews its lease, and clients that know its hardware
 address reach it, but new clients do not find it. The holder cannot notice that. So up to three other candidates resolve the
-address by a broadcast every few seconds, and report in the note of their heartbeats when several requests in a row have no
+address by a broadcast every few seconds, and report in their heartbeats when several requests in a row have no
 answer.
 
 The holder gives the address up when two peers report this, or the only peer does, and one of them could take over. Then it
 is unfit for a minute; each time that this happens again soon, for twice as long, so that an address does not keep moving
 where broadcasts reach no node. When no other candidate is fit any more, it is fit at once: some clients still find it, and
-no other node can serve them. Older agents show the notes as text and do not act on them.
+no other node can serve them.
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.interfaces import AddressKeeper
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress
@@ -100,11 +99,11 @@ class Reachability:
             check.unanswered = 0
             check.due_ns = now_ns + PAUSE_NS
 
-    def describe_failures(self) -> Iterator[str]:
-        """Yield a note for this node's heartbeats on each address whose holder has left several ARP requests unanswered."""
+    def list_failures(self) -> Iterator[Reason]:
+        """Yield a reason for each address whose holder has left several ARP requests unanswered."""
         for address, check in self._checks.items():
             if check.unanswered >= MOST_UNANSWERED:
-                yield str(make_reason(Code.NO_BROADCASTS, address, check.holder))
+                yield make_reason(Code.NO_BROADCASTS, address, check.holder)
 
     def _check_holder(self, now_ns: int, floating: FloatingAddress, holder: str, peers: Mapping[str, Heartbeat]) -> None:
         """Send an ARP request for the address if one is due and this node is among those that ask; count an unanswered one.
@@ -139,7 +138,7 @@ class Reachability:
         """Return whether enough peers do not find the address here by broadcasts, and one of them could take it over."""
         others = {name: heartbeat for name, heartbeat in peers.items() if floating.priority_of(name) is not None}
         report = make_reason(Code.NO_BROADCASTS, floating.name, self._node)
-        complaints = [heartbeat for heartbeat in others.values() if report in parse_reasons(heartbeat.note)]
+        complaints = [heartbeat for heartbeat in others.values() if report in heartbeat.reasons]
         has_successor = any(_can_take_address(heartbeat, floating.name) for heartbeat in complaints)
         return has_successor and len(complaints) >= min(2, len(others))
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 
 from picluster.core.app_marks import AppMark
+from picluster.core.conditions.reasons import Reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
@@ -117,8 +118,8 @@ class AddressKeeper(Protocol):
     """Adds floating addresses to this machine and removes them. Each call has taken effect when it returns, and takes about
     a millisecond at most. Raises `KernelError` where the kernel refuses."""
 
-    def list_missing_protections(self) -> tuple[str, ...]:
-        """Return a sentence for each fault that this machine cannot protect against."""
+    def list_missing_protections(self) -> tuple[Reason, ...]:
+        """Return a reason for each fault that this machine cannot protect against."""
         ...
 
     def describe_inability(self) -> str:

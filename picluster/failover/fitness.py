@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from picluster.core.conditions.notes import format_unable_note
+from picluster.core.conditions.reasons import ADDRESS_SEPARATOR, Code, Reason, describe_reasons
 
 
 class Fitness:
@@ -36,11 +36,18 @@ class Fitness:
         return not self.problems and not self._are_all_addresses_blocked
 
     @property
+    def reasons(self) -> tuple[Reason, ...]:
+        """Why the node is unfit, or which addresses it cannot hold; empty if it can hold all."""
+        causes = "; ".join(dict.fromkeys((*self.problems.values(), *self.obstacles.values())))
+        if not causes:
+            return ()
+        if self.fit:
+            return (Reason(Code.CANNOT_HOLD, (ADDRESS_SEPARATOR.join(self.obstacles), causes)),)
+        return (Reason(Code.OTHER, (causes,)),)
+
+    @property
     def note(self) -> str:
-        """A text that says why the node is unfit, or which addresses it cannot hold; empty if it can hold all."""
-        if self.problems or not self.obstacles or self._are_all_addresses_blocked:
-            return "; ".join(dict.fromkeys((*self.problems.values(), *self.obstacles.values())))
-        return format_unable_note(self.obstacles)
+        return describe_reasons(self.reasons)
 
     def set_addresses(self, addresses: Collection[str]) -> None:
         """Set the addresses for which the node is a candidate, and drop the obstacles of all others."""

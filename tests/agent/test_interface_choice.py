@@ -8,6 +8,7 @@ from ipaddress import ip_address, ip_interface
 import pytest
 
 from picluster.agent.interface_choice import InterfaceChoice, choose_interface, find_address_outside_subnet
+from picluster.core.conditions.reasons import describe_reasons
 from picluster.core.interfaces import LinkChanged
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import AUTO, FloatingAddress
@@ -69,7 +70,7 @@ def test_an_ipv6_address_needs_no_subnet_of_the_own_one() -> None:
     assert chosen(AUTO, link("end0", OWN, "fe80::1/64"), floating=WEB6).problem
 
 
-def test_what_release_0_1_0_put_on_eth0_stays_there() -> None:
+def test_an_address_outside_all_subnets_goes_on_eth0() -> None:
     assert chosen(AUTO, link("eth0", "192.168.1.2/24")) == InterfaceChoice("eth0")
 
 
@@ -124,7 +125,7 @@ def test_a_standby_that_could_not_hold_says_so_beforehand_and_is_no_candidate() 
     assert bench.keeper.held == set()
     assert not bench.actions("hold", "hold refused")
     assert not said(bench).fit
-    assert "in the subnet of 10.77.0.100" in said(bench).note
+    assert "in the subnet of 10.77.0.100" in describe_reasons(said(bench).reasons)
     [unfit] = bench.told(EventKind.FITNESS)
     assert unfit.severity is Severity.BAD
     bench.keeper.links = (link("eth0", OWN),)
@@ -161,7 +162,7 @@ def test_a_holder_gives_up_a_dead_link_also_if_no_event_has_told_of_it():
     bench.keeper.links = (link("eth0", OWN, up=False),)
     bench.keeper.changed = True
     bench.run(1_000)
-    assert (bench.keeper.held, said(bench).note) == (set(), "eth0 has no link")
+    assert (bench.keeper.held, describe_reasons(said(bench).reasons)) == (set(), "eth0 has no link")
 
 
 def test_a_standby_whose_link_is_dead_takes_its_other_one():
@@ -205,13 +206,10 @@ def test_a_held_address_returns_to_the_cable_once_that_has_stopped_flapping(more
     assert not bench.actions("let_go")
 
 
-def test_wifi_is_no_fault_and_agents_that_would_take_it_for_one_are_not_told():
+def test_wifi_is_no_fault():
     bench = on_wifi()
     assert bench.agent.build_snapshot("").nodes[0].note == ""
-    assert f"pi1 {said(bench).note}" == ON_WIFI
-    bench.puppets["pi2"].state = replace(bench.puppets["pi2"].state, version="0.7.0")
-    bench.run(1_000)
-    assert said(bench).note == ""
+    assert f"pi1 {describe_reasons(said(bench).reasons)}" == ON_WIFI
 
 
 def test_wifi_that_the_inventory_names_is_no_fallback():
@@ -239,7 +237,7 @@ def test_a_node_that_gets_a_floating_address_by_dhcp_says_so_and_goes_on(others)
     assert bench.actions("clean slate")[-1] == ("clean slate",), "the real keeper would refuse it"
     bench.ready().run(2_000)
     assert not bench.keeper.held
-    assert said(bench).note == "eth0 uses the floating IP 10.77.0.100 as its DHCP or static address"
+    assert describe_reasons(said(bench).reasons) == "eth0 uses the floating IP 10.77.0.100 as its DHCP or static address"
     bench.keeper.links = (link("eth0", OWN),)
     bench.run(3_000)
     assert bench.keeper.held == {"web"}

@@ -1,16 +1,12 @@
 """A node renews all its leases together. Real agents run in virtual time."""
 
 from collections import Counter
-from dataclasses import replace
 
 import pytest
 
-from picluster import __version__
-from picluster.core.model.messages import Bundle, Grant
 from picluster.errors import KernelError
 from tests.agent.support import fleet
 from tests.agent.support.fleet import Fleet, held_by
-from tests.agent.support.workbench import Bench
 
 S = 1_000_000_000
 
@@ -37,27 +33,6 @@ def test_many_addresses_need_few_datagrams(monkeypatch, count, datagrams):
     cluster = settle(monkeypatch, count)
     assert count_datagrams(cluster, monkeypatch).total() <= 1.1 * datagrams * alone
     assert len(held_by(cluster.boards["pi1"].agent)) == count
-
-
-def test_an_agent_of_0_7_0_gets_each_claim_alone(monkeypatch):
-    cluster = settle(monkeypatch, 10)
-    monkeypatch.setattr("picluster.agent.daemon.__version__", "0.7.0")
-    cluster.go_on(S)
-    monkeypatch.setattr("picluster.agent.messenger.Bundle", pytest.fail)
-    cluster.go_on(S)
-    assert len(held_by(cluster.boards["pi1"].agent)) == 10
-
-
-@pytest.mark.parametrize(("silent_s", "kinds"), [(0, [Bundle]), (60, [Grant, Grant])])
-def test_a_silent_peer_gets_each_message_alone_since_it_may_return_with_older_software(monkeypatch, silent_s, kinds):
-    bench = Bench()
-    peer = bench.puppets["pi2"]
-    peer.state = replace(peer.state, version=__version__)
-    bench.ready()
-    messenger, sent = bench.puppets["pi3"].messenger, []
-    monkeypatch.setattr(messenger, "send", lambda _now_ns, _to, message: sent.append(type(message)))
-    messenger.send_together(bench.clock.ns + silent_s * S, "pi2", [Grant("web", 1), Grant("dns", 1)])
-    assert sent == kinds
 
 
 def test_an_address_that_the_kernel_refuses_is_given_up_and_none_is_held_after_that(monkeypatch):

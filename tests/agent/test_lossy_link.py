@@ -41,7 +41,7 @@ class Network:
             for name, link in self.links.items():
                 peers = {other: beat for other, beat in beats.items() if other != name}
                 link.update_verdict(self.now_ns, beats[name].hearings, peers, HEARTBEAT_NS)
-            blamed |= {name for name, link in self.links.items() if link.note}
+            blamed |= {name for name, link in self.links.items() if link.reason}
         return blamed
 
     def _heartbeat(self, name):
@@ -100,12 +100,12 @@ def test_the_verdict_ends_a_minute_after_the_repair():
     network = settled()
     network.run(30, at("pi1"))
     link = network.links["pi1"]
-    assert link.note == "its link loses about 20 % of its packets"
+    assert str(link.reason) == "its link loses about 20 % of its packets"
     network.run(50, at())
-    assert link.note
+    assert link.reason
     assert not link.is_handover_due(network.now_ns, HELD), "an address that is still here may stay"
     network.run(20, at())
-    assert not link.note
+    assert not link.reason
 
 
 def test_handovers_that_do_not_last_become_rarer():

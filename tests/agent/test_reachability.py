@@ -7,6 +7,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 
 from picluster.agent.reachability import Reachability
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.inventory import Candidate, FloatingAddress, Role
 from picluster.core.model.messages import Cause, Heartbeat, Held
 from picluster.core.model.snapshot import NodeState
@@ -14,13 +15,13 @@ from tests.agent.support.workbench import MS, Bench, Keeper
 
 WEB = FloatingAddress("web", ip_address("10.0.0.5"), "eth0", tuple(map(Candidate, ("pi1", "pi2", "pi3", "pi4", "pi5"))))
 SECOND_NS = 1_000 * MS
-REPORT = "web at pi1 does not answer broadcasts"
+REPORT = make_reason(Code.NO_BROADCASTS, "web", "pi1")
 
 
-def heartbeat(*, note: str = "", fit: bool = True, holds: bool = False) -> Heartbeat:
+def heartbeat(*reasons: Reason, fit: bool = True, holds: bool = False) -> Heartbeat:
     held = (Held("web", 100_000, 5_000_000, "", Cause.FIRST, 0),) if holds else ()
     return Heartbeat(
-        Role.MEMBER, 1, fit, standby=False, leaving=False, uptime_us=1, version="1", challenge=0, note=note, holds=held
+        Role.MEMBER, 1, fit, standby=False, leaving=False, uptime_us=1, version="1", challenge=0, reasons=reasons, holds=held
     )
 
 
@@ -41,7 +42,7 @@ class Asker:
             assert not self.reachability.turn(self.now_ns, [WEB], (), self.peers)
             if answered and len(self.keeper.record) > asked:
                 self.reachability.record_answer(self.now_ns, "web")
-        return list(self.reachability.describe_failures())
+        return list(self.reachability.list_failures())
 
 
 def test_a_holder_that_answers_no_broadcast_is_reported_within_ten_seconds_and_cleared_by_an_answer() -> None:
@@ -79,7 +80,7 @@ def problem(peers: Mapping[str, Heartbeat], now_ns: int = 0, holder: Reachabilit
 
 
 def test_the_holder_lets_go_when_two_tell_it_or_the_only_one_there_is() -> None:
-    sees, misses = heartbeat(), heartbeat(note=f"something else; {REPORT}")
+    sees, misses = heartbeat(), heartbeat(Reason(Code.OTHER, ("something else",)), REPORT)
     assert "cannot find web" in problem({"pi2": misses, "pi3": misses, "pi4": sees})
     assert "cannot find web" in problem({"pi2": misses})
     assert not problem({"pi2": misses, "pi3": sees})
@@ -88,12 +89,12 @@ def test_the_holder_lets_go_when_two_tell_it_or_the_only_one_there_is() -> None:
 
 
 def test_it_keeps_the_address_where_nobody_else_could_hold_it() -> None:
-    unfit = heartbeat(note=REPORT, fit=False)
+    unfit = heartbeat(REPORT, fit=False)
     assert not problem({"pi2": unfit, "pi3": unfit})
 
 
 def test_it_is_fit_again_as_soon_as_nobody_else_is() -> None:
-    holder, able = Reachability("pi1", Keeper([])), {"pi2": heartbeat(note=REPORT)}
+    holder, able = Reachability("pi1", Keeper([])), {"pi2": heartbeat(REPORT)}
     assert problem(able, 0, holder)
     assert not holder.turn(1, [WEB], (), {})
     assert not holder.turn(2, [WEB], (), {"pi2": heartbeat(fit=False), "witness": heartbeat()})
@@ -101,7 +102,7 @@ def test_it_is_fit_again_as_soon_as_nobody_else_is() -> None:
 
 
 def test_each_retreat_soon_after_another_lasts_twice_as_long() -> None:
-    holder, peers = Reachability("pi1", Keeper([])), {"pi2": heartbeat(note=REPORT)}
+    holder, peers = Reachability("pi1", Keeper([])), {"pi2": heartbeat(REPORT)}
     now_ns, lasted = 0, []
     for _ in range(9):
         began_ns = now_ns
@@ -118,7 +119,7 @@ def test_each_retreat_soon_after_another_lasts_twice_as_long() -> None:
 def test_an_agent_tells_what_it_misses_and_hands_over_what_others_miss() -> None:
     bench = Bench().holding()
     for name in ("pi2", "pi3"):
-        bench.puppets[name].state = replace(bench.puppets[name].state, note=REPORT)
+        bench.puppets[name].state = replace(bench.puppets[name].state, reasons=(REPORT,))
     bench.run(1_000)
     assert not bench.keeper.held
     views = {node.name: node for node in bench.agent.build_snapshot("").nodes}

@@ -84,15 +84,13 @@ def test_the_lines_that_an_older_node_sends_of_a_rehearsal_reach_no_snapshot():
     assert (rehearsal.cause, rehearsal.lines) == ("it ended", ())
 
 
-def test_reports_go_only_to_agents_that_can_read_them_and_outlast_their_sender():
+def test_reports_go_to_all_peers_and_outlast_their_sender():
     bench = Bench(more=BACKED_UP).holding()
-    old, new = bench.puppets["pi2"], bench.puppets["pi3"]
-    old.state, new.state = replace(old.state, version="0.2.0"), replace(new.state, version="0.3.0")
     bench.run(1_000)
     bench.agent.data.receive_volume(bench.clock.ns, {"volume": "home", "fill_percent": "40"})
-    new.say(DataReports((backup(60),)))
+    bench.puppets["pi3"].say(DataReports((backup(60),)))
     bench.run(3_000)
-    assert [any(isinstance(message, DataReports) for message in peer.heard) for peer in (old, new)] == [False, True]
+    assert all(peer.heard_of(DataReports) for peer in bench.puppets.values())
     assert bench.agent.build_snapshot("").services[0].data.backup_age_s in (62, 63)
 
 

@@ -34,6 +34,7 @@ from picluster.core.model.snapshot import (
 )
 from picluster.core.model.vitals import Vitals
 from picluster.dashboard.panels.footer import Key
+from tests.support.notes import reasons_in
 
 DEMO_KEYS = (
     Key("1-5", "power", "pull that Pi's power, or plug it in again"),
@@ -234,7 +235,7 @@ SERVICES = replace(
             "web",
             (
                 ServiceNodeView("pi1", ServiceState.STOPPED),
-                ServiceNodeView("pi2", ServiceState.MISSING, note="no /dev/ttyUSB0"),
+                ServiceNodeView("pi2", ServiceState.MISSING, reasons=reasons_in("no /dev/ttyUSB0")),
                 ServiceNodeView("pi3", ServiceState.RUNNING, 131),
             ),
         ),
@@ -253,7 +254,9 @@ SERVICES = replace(
             "photoprism.service",
             RunMode.ONCE,
             "web",
-            tuple(ServiceNodeView(name, ServiceState.STOPPED, note="stopped by hand") for name in WEB.candidates),
+            tuple(
+                ServiceNodeView(name, ServiceState.STOPPED, reasons=reasons_in("stopped by hand")) for name in WEB.candidates
+            ),
             stopped=True,
         ),
     ),

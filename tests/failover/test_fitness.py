@@ -1,6 +1,5 @@
 """What makes a node unfit, and for which addresses."""
 
-from picluster.core.conditions.notes import format_unable_note
 from picluster.failover.fitness import Fitness
 
 
@@ -9,7 +8,7 @@ def test_a_node_is_unfit_with_a_problem_or_with_obstacles_for_all_its_addresses(
     fitness.set_addresses(["web", "dns"])
     assert (fitness.fit, fitness.note) == (True, "")
     fitness.set_obstacles({"web": "eth0 has no link", "other": "is not its own"})
-    assert (fitness.fit, fitness.note) == (True, format_unable_note({"web": "eth0 has no link"}))
+    assert (fitness.fit, fitness.note) == (True, "cannot hold web: eth0 has no link")
     fitness.set_obstacles({"web": "eth0 has no link", "dns": "eth0 has no link"})
     assert (fitness.fit, fitness.note) == (False, "eth0 has no link")
     fitness.set_obstacles({})

@@ -17,7 +17,6 @@ from picluster.core.model.snapshot import (
 )
 from picluster.core.model.vitals import Vitals
 from picluster.dashboard.commands.status import describe_waiting_updates
-from picluster.failover.wire.vitals import trim_vitals_for_release, write_vitals
 from picluster.inventory import load
 from picluster.power.update_readiness import (
     explain_why_node_is_needed,
@@ -25,6 +24,7 @@ from picluster.power.update_readiness import (
     list_unchecked_services,
     list_unsettled_problems,
 )
+from tests.support.notes import reasons_in
 
 NAMES = ("pi1", "pi2", "pi3")
 INVENTORY = load(
@@ -56,7 +56,7 @@ def cluster(successors=("pi2", "pi3"), **changed):
         ServiceView(
             *(service.name, service.unit, service.run, service.address),
             tuple(
-                ServiceNodeView(node, state, 9, note, 3.0)
+                ServiceNodeView(node, state, 9, passed_s=3.0, reasons=reasons_in(note))
                 for node, (state, note) in zip(NAMES, states[service.name], strict=True)
             ),
         )
@@ -103,12 +103,3 @@ def test_status_names_the_nodes_with_security_updates():
     nodes = [replace(node, vitals=Vitals(security_updates=n)) for node, n in zip(well.nodes, (3, 0, None), strict=True)]
     assert describe_waiting_updates(well) == ""
     assert describe_waiting_updates(replace(well, nodes=nodes)).startswith("security updates are pending: 3 on pi1. ")
-
-
-def test_older_agents_get_vitals_of_the_length_that_they_know():
-    vitals = Vitals(job_pieces=1, security_updates=3)
-    assert [write_vitals(trim_vitals_for_release(vitals, version))[0] for version in ("0.1.0", "0.2.0", "0.3.0")] == [
-        48,
-        58,
-        60,
-    ]

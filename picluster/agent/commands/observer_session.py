@@ -19,7 +19,6 @@ from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
-from picluster.failover.wire.releases import find_wire_support
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
 
@@ -165,11 +164,7 @@ def is_snapshot_complete(snapshot: ClusterSnapshot) -> bool:
     """
     if any(node.state is NodeState.STARTING for node in snapshot.nodes):
         return False
-    reporting_nodes = {
-        node.name
-        for node in snapshot.nodes
-        if node.state not in NOT_SENDING_STATES and find_wire_support(node.version).services
-    }
+    reporting_nodes = {node.name for node in snapshot.nodes if node.state not in NOT_SENDING_STATES}
     candidates = {floating.name: floating.candidates for floating in snapshot.addresses}
     return all(
         reporting_nodes.intersection(candidates.get(service.address or "", reporting_nodes))

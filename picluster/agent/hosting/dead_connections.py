@@ -135,9 +135,9 @@ class DeadConnections:
 
         A whole list is sent even if it is empty, so that successors forget the connections that have ended.
         """
-        capable_peers = self._messenger.list_peers_since_0_3(now_ns)
+        live_peers = self._messenger.get_live_heartbeats(now_ns)
         ranked = dict.fromkeys((self._member.choose_successor(now_ns, floating), *floating.candidate_names))
-        successors = [name for name in ranked if name in capable_peers and floating.is_home(name)][:MOST_SUCCESSORS]
+        successors = [name for name in ranked if name in live_peers and floating.is_home(name)][:MOST_SUCCESSORS]
         previous_successors = self._successors.get(floating.name, [])
         self._successors[floating.name] = successors
         new_clients = [client for client in clients if client not in known_clients]

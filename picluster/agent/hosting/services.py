@@ -137,7 +137,7 @@ class LocalServices:
         changes = [
             (old, new)
             for old, new in zip(before, reports, strict=False)
-            if old.state is not new.state or old.note != new.note or old.service != new.service
+            if old.state is not new.state or old.reasons != new.reasons or old.service != new.service
         ]
         self.starting_count = sum(report.state is ServiceState.STARTING for report in reports)
         self.outbox.has_new_run |= any(new.state is ServiceState.RUNNING is not old.state for old, new in changes)

@@ -137,14 +137,16 @@ class Observer:
         gap = self._listening.gap
         peer_reports = self._last_takeovers.drop_outdated_holds(self._collect_current_reports(now_ns), now_ns)
         listened_ns = 0 if gap else now_ns - self._listening.since_ns
-        snapshot = take_snapshot(self._inventory, peer_reports, self.messenger.silent_ns, clock, listened_ns=listened_ns)
+        notices = tuple(self.messenger.list_notices(now_ns))
+        snapshot = take_snapshot(
+            self._inventory, peer_reports, self.messenger.silent_ns, clock, notices=notices, listened_ns=listened_ns
+        )
         arriving = listened_ns < ARRIVAL_NS
         remarks = [ClusterChange(Severity.WARNING, self._log_messages.popleft()) for _ in range(len(self._log_messages))]
         for news in (*remarks, *self._diff.compare(snapshot, arriving=arriving)):
             self._record_event(wall_s - news.ago_s, news)
         events = tuple(event for _, event in self._events)
-        notices = (*snapshot.notices, *self.messenger.list_notices(now_ns))
-        return replace(snapshot, events=events, notices=notices, observer_fault=gap.value if gap else "")
+        return replace(snapshot, events=events, observer_fault=gap.value if gap else "")
 
     def _record_event(self, wall_s: float, news: ClusterChange) -> None:
         """Insert a change into the list of events by its wall-clock time, and drop the oldest ones beyond the limit.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Mapping
 
+from picluster.core.conditions.reasons import describe_reasons
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration, Role
@@ -146,7 +147,7 @@ class PeerEvents:
             elif heartbeats[name].standby:
                 causes.append(f"{name} is on standby")
             elif not heartbeats[name].fit or address in heartbeats[name].unable:
-                causes.append(f"{name} is unfit ({heartbeats[name].note})")
+                causes.append(f"{name} is unfit ({describe_reasons(heartbeats[name].reasons)})")
         return ", ".join(causes) or "no candidate has taken it. See why: picluster doctor"
 
     def _report_endpoint_changes(self, links: Mapping[str, PeerLink], present: frozenset[str]) -> Iterator[Event]:

@@ -18,7 +18,6 @@ from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.conditions.judgements import Effect, judge_reasons
-from picluster.core.conditions.notes import split_wifi_note
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.conditions.sites import mark_down_sites
 from picluster.core.frozen import frozen_dataclass, replace
@@ -73,7 +72,7 @@ def take_snapshot(
     silent_ns: int,
     clock: str,
     events: Sequence[EventView] = (),
-    notices: Sequence[str] = (),
+    notices: Sequence[Reason | str] = (),
     elsewhere: Mapping[str, str] | None = None,
     listened_ns: int = 0,
 ) -> ClusterSnapshot:
@@ -97,7 +96,8 @@ def take_snapshot(
         addresses=addresses,
         quorum=builder.build_quorum_view(),
         events=tuple(events),
-        notices=tuple(filter(None, (describe_maintenance(nodes), *builder.list_wifi_notices(), *notices))),
+        notices=tuple(filter(None, (describe_maintenance(nodes), *builder.list_wifi_notices(), *map(str, notices)))),
+        notice_reasons=tuple(notice for notice in notices if isinstance(notice, Reason)),
         slack_ms=inventory.configuration.timing.slack_ms,
         services=services,
     )
@@ -210,7 +210,7 @@ class _SnapshotBuilder:
         rehearsals = defaultdict[tuple[str, str, str], list[Rehearsal]](list)
         for name, peer_report in self.peer_reports.items():
             for last in peer_report.data.rehearsals:
-                # Nodes with 0.5.0 send the app's lines, which may have secrets.
+                # The app's lines may have secrets.
                 aged = replace(last.with_added_age(peer_report.data_age_ns // NS_PER_S), node=name, lines=())
                 rehearsals[name, last.subject, last.version].append(aged)
         return rehearsals
@@ -235,8 +235,8 @@ class _SnapshotBuilder:
 
     def list_wifi_notices(self) -> list[str]:
         heartbeats = {name: self.peer_reports[name].heartbeat for name in self.names if name in self.peers}
-        notes = {name: split_wifi_note(heartbeat.note)[1] for name, heartbeat in heartbeats.items() if heartbeat}
-        return [f"{name} {note}" for name, note in notes.items() if note]
+        reasons = {name: heartbeat.find_reason(Code.ON_WIFI) for name, heartbeat in heartbeats.items() if heartbeat}
+        return [f"{name} {reason}" for name, reason in reasons.items() if reason]
 
     def build_node_view(self, node: Node) -> NodeView:
         """Return a node's state, link quality and sensor readings. Current values are left out if the node is not live."""
@@ -264,7 +264,7 @@ class _SnapshotBuilder:
             holds=tuple(held.address for held in heartbeat.holds) if is_live else (),
             epoch=heartbeat.epoch,
             version=heartbeat.version,
-            note=split_wifi_note(heartbeat.note)[0],
+            reasons=tuple(reason for reason in heartbeat.reasons if reason.code is not Code.ON_WIFI),
             uptime_s=heartbeat.uptime_us / 1e6 if is_live else None,
             vitals=heartbeat.vitals if is_live else None,
             identifying=heartbeat.identifying and is_live,

@@ -111,9 +111,6 @@ REASONS = {
     Code.VOLUME_FULL: _FAULT,
     Code.LAYER_LARGE: _WARNING,
     Code.DAMAGE_FOUND: Judgement(WARNING, UNHEALTHY),
-    Code.DATA_OUTSIDE: Judgement(WARNING, UNHEALTHY | AT_RISK),
-    Code.LAYER_SET_ASIDE: Judgement(WARNING, UNHEALTHY),
-    Code.LAYER_UNKNOWN: Judgement(WARNING, UNHEALTHY),
     Code.FRESH_LAYER: _WARNING,
     Code.LAYER_NOT_KEPT: _WARNING,
     Code.CERTIFICATE_AWAITED: _WARNING,
@@ -121,6 +118,7 @@ REASONS = {
     Code.CERTIFICATE_MISSING: _FAULT,
     Code.CERTIFICATE_NOT_RENEWED: _WARNING,
     # what is wrong with a node. The kind of its condition decides the rest.
+    Code.CANNOT_HOLD: _WARNING,
     Code.LINK_LOSSY: _WARNING,
     Code.NO_BROADCASTS: _WARNING,
     Code.ADDRESS_OUTSIDE: _WARNING,

@@ -1,6 +1,6 @@
 """The copy that is left of a service's data when the newest is out of reach.
 
-A node with such a copy adds values to its reason `DATA_ELSEWHERE` or `NEWEST_DATA_LOST`, which earlier releases ignore.
+A node with such a copy adds values to its reason `DATA_ELSEWHERE` or `NEWEST_DATA_LOST`.
 After the nodes come the volume, the copy's age in seconds or nothing, and `BY_WALL_CLOCK` if that relies on the time of day.
 """
 

@@ -68,10 +68,6 @@ FIXES = {
         "picluster services kept --restore {id}",
     ),
     Code.LAYER_NOT_KEPT: ('To reset them at each start, set disposable = ["/"] in [apps.{whole}]', ""),
-    # Only nodes with picluster 0.7.0 report these three.
-    Code.DATA_OUTSIDE: ("To keep those files, upgrade", UP_COMMAND),
-    Code.LAYER_SET_ASIDE: ("To restore or delete it", "picluster services kept {whole}"),
-    Code.LAYER_UNKNOWN: ("To keep those files, upgrade", UP_COMMAND),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
 """The advice and command for each reason why a service is unhealthy. All other reasons point to the service's log."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from typing import NamedTuple
 
-from picluster.core.conditions.notes import is_lossy, parse_unable_addresses
+from picluster.core.conditions.reasons import ADDRESS_SEPARATOR, Code, HasReasons, Reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import MaintenanceOrder, OrderStorage, Rehearsal, ServiceOrder, ServiceReport
@@ -134,7 +134,7 @@ class Hearing:
 
 
 @frozen_dataclass
-class Heartbeat:
+class Heartbeat(HasReasons):
     """The sender's state and what it knows of its peers. It only affects the order among candidates, and no lease."""
 
     role: Role
@@ -148,24 +148,26 @@ class Heartbeat:
     challenge: int
     """A random number that a new incarnation of the receiver must echo before the sender accepts its datagrams."""
     note: str = ""
-    """Why it is unfit or degraded, as text for users."""
+    """The form of `reasons` for agents of 0.9.0. It exists only on the wire: `picluster.agent.messenger` converts it."""
     holds: tuple[Held, ...] = ()
     hearings: tuple[Hearing, ...] = ()
     vitals: Vitals | None = None
     """The sensor readings of the sender's board; None where there are none."""
     identifying: bool = False
     """A user has asked this node to identify its board."""
+    reasons: tuple[Reason, ...] = ()
+    """Why it is unfit or degraded, and which holders it does not find by broadcasts."""
 
     @property
     def unable(self) -> frozenset[str]:
-        """Addresses that the sender cannot hold, though it is fit for others. They are part of the note, because agents of
-        release 0.1.0 would refuse a datagram with another field."""
-        return parse_unable_addresses(self.note) if self.fit else frozenset()
+        """Addresses that the sender cannot hold, though it is fit for others."""
+        reason = self.find_reason(Code.CANNOT_HOLD) if self.fit else None
+        return frozenset(reason.value().split(ADDRESS_SEPARATOR) if reason else ())
 
     @property
     def lossy(self) -> bool:
-        """Whether the sender's own link loses packets. This is part of the note too."""
-        return is_lossy(self.note)
+        """Whether the sender's own link loses packets."""
+        return self.find_reason(Code.LINK_LOSSY) is not None
 
 
 @frozen_dataclass
@@ -180,11 +182,11 @@ class Services:
     maintenance: tuple[MaintenanceOrder, ...] = ()
     """Which nodes are in maintenance, as far as the sender knows."""
     order_storage: OrderStorage | None = None
-    """Which orders the sender has stored, or None if it stores none, as before 0.6.0."""
+    """Which orders the sender has stored, or None if it stores none."""
     failed: tuple[str, ...] = ()
-    """Those of `unable` for which the sender lacks nothing, so that another attempt may succeed. Sent from 0.8.0 on."""
+    """Those of `unable` for which the sender lacks nothing, so that another attempt may succeed."""
     doubted: tuple[str, ...] = ()
-    """Other addresses, whose services may fail on the sender. Sent from 0.8.0 on."""
+    """Other addresses, whose services may fail on the sender."""
     orders_in_use: tuple[ServiceOrder, ...] = ()
     """The orders whose owners have a process on the sender. Sent from 0.10.0 on."""
 
@@ -236,7 +238,7 @@ class DataReports:
     unreached: tuple[str, ...] = ()
     """Where that has failed, as `NODE/SERVICE`. The way to any container of a node is `NODE/`."""
     undecided: tuple[str, ...] = ()
-    """The ways of which the sender cannot tell, in the same form. Agents before 0.8.0 take them for open."""
+    """The ways of which the sender cannot tell, in the same form."""
     failed_parts: tuple[PartFailure, ...] = ()
     """The parts of the sender's companion that do not work."""
     only_copies: tuple[OnlyCopy, ...] = ()
@@ -299,11 +301,21 @@ class Bundle:
     messages: tuple[Claim | Grant, ...]
 
 
+@frozen_dataclass
+class Ignored:
+    """The short report that agents of 0.9.0 send to a peer that they do not hear. It counts only as a datagram that has
+    arrived, since a gap in the sequence numbers would count as loss."""
+
+    data: bytes
+
+
 LeaseMessage = Claim | Grant | Refusal | Offer | Release
 """The messages that decide about the lease of an address."""
 FencingMessage = Unheard | Dead
 """The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
-Message = Heartbeat | Services | DataReports | Fragment | Connected | Probe | Bundle | LeaseMessage | FencingMessage
+Message = (
+    Heartbeat | Services | DataReports | Fragment | Connected | Probe | Bundle | Ignored | LeaseMessage | FencingMessage
+)
 
 
 @frozen_dataclass

@@ -258,7 +258,7 @@ class ServiceReport(ReportWithNote):
     for_s: int = 0
     """How long it has had this state."""
     note: str = ""
-    """The reasons as a sentence, for people and for earlier releases."""
+    """The reasons as a sentence, for people."""
     passed_s: float | None = None
     """How long ago it last passed its check; None: never, or the report came from another node."""
     reasons: tuple[Reason, ...] = ()
@@ -349,8 +349,8 @@ class ServiceOrder:
     number: int
     stopped: bool
     lasting: bool = False
-    """Whether a stop still counts after all nodes were off. That of a command for its own work, such as a restore, does not.
-    Agents before 0.6.0 pass an order on without this."""
+    """Whether a stop still counts after all nodes were off. That of a command for its own work, such as a restore, does
+    not."""
     owner: StopOwner | None = None
     """The command that has given the order for its own work. The order ends with that command."""
 

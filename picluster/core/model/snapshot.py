@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import KINDS, Effect, Judgement, judge_kind, judge_reasons
-from picluster.core.conditions.notes import ReportWithNote, parse_reasons
+from picluster.core.conditions.notes import ReportWithNote
+from picluster.core.conditions.previous_release import parse_node_note, parse_sentence
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import GATEWAY, electorate_of, is_majority
@@ -99,7 +100,7 @@ AVAILABILITIES = {
 
 
 @frozen_dataclass
-class NodeView:
+class NodeView(ReportWithNote):
     """The state of one node in a snapshot."""
 
     name: str
@@ -143,16 +144,19 @@ class NodeView:
     """The parts of its companion that do not work."""
     only_copies: tuple[OnlyCopy, ...] = ()
     """The data that it has set aside, and that exists nowhere else."""
+    reasons: tuple[Reason, ...] = ()
+    """Why it is unfit or degraded."""
+
+    def __post_init__(self) -> None:
+        """An agent of 0.9.0 reports only the note."""
+        if self.note and not self.reasons:
+            object.__setattr__(self, "reasons", parse_node_note(self.note))
+        ReportWithNote.__post_init__(self)
 
     @property
     def condition_kind(self) -> ConditionKind | None:
         """The kind of condition that its state is, or None for a holder, a ready node and a witness."""
         return NODE_CONDITIONS.get(self.state)
-
-    @property
-    def reasons(self) -> tuple[Reason, ...]:
-        """The reasons why the node is unfit or degraded, parsed from its note."""
-        return parse_reasons(self.note)
 
     def has_reason(self, code: Code) -> bool:
         """Tell whether the node reports a reason with this code."""
@@ -189,7 +193,7 @@ class FloatingView:
     successors: tuple[str, ...] = ()
     """The nodes that could take it over if its holder failed, in the order in which they would."""
     priorities: tuple[int, ...] = ()
-    """The priorities of the candidates, in their order. Agents before 0.6.0 report none."""
+    """The priorities of the candidates, in their order."""
 
 
 @frozen_dataclass
@@ -302,14 +306,8 @@ class ServiceView:
 
     @property
     def running_reasons(self) -> tuple[Reason, ...]:
-        """The warnings and remarks of the nodes on which the service runs, such as that its data has only one copy. That
-        an earlier holder has set a layer aside is among them."""
-        reasons = (
-            reason
-            for report in self.nodes
-            for reason in report.reasons
-            if report.state is ServiceState.RUNNING or (reason.code is Code.LAYER_SET_ASIDE and self.runs_on)
-        )
+        """The warnings and remarks of the nodes on which the service runs, such as that its data has only one copy."""
+        reasons = (reason for report in self.nodes for reason in report.reasons if report.state is ServiceState.RUNNING)
         return tuple(dict.fromkeys(reasons))
 
     @property
@@ -405,6 +403,13 @@ class ClusterSnapshot:
     """Whether its source has stopped answering, so that this is only the last known state."""
     observer_fault: str = ""
     """Why nothing is known of the nodes, such as that the observer's computer has no network. `is_waiting` holds then."""
+    notice_reasons: tuple[Reason, ...] | None = None
+    """Those of `notices` that have a code. None: the snapshot is from an agent of 0.9.0."""
+
+    def list_notices(self, code: Code) -> list[str]:
+        """Return the notices that have this code."""
+        reasons = map(parse_sentence, self.notices) if self.notice_reasons is None else self.notice_reasons
+        return [str(reason) for reason in reasons if reason.code is code]
 
     def find_address(self, name: str | None) -> FloatingView | None:
         """Return the state of the floating address with this name, or None."""

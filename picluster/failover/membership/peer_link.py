@@ -162,8 +162,7 @@ class PeerLink:
     def accept(self, now_ns: int, source: Endpoint, envelope: Envelope) -> str:
         """Check a datagram against replays and unknown incarnations, and record what an accepted one says about the peer. A
         new incarnation has to echo this node's challenge. A datagram that a later one has overtaken is accepted, but its
-        content is not recorded. The record has when the peer was heard, `source` as its endpoint, and its heartbeat or
-        report on services or data.
+        content is not recorded. The record has when the peer was heard, `source` as its endpoint, and its heartbeat.
 
         Return an empty string if it is accepted, or else the name of the counter for the reason to drop it.
         """
@@ -191,11 +190,6 @@ class PeerLink:
             self.endpoint = None if source.host in self._floating_hosts else source
         if isinstance(envelope.message, Heartbeat):
             self._record_heartbeat(now_ns, envelope.message)
-        elif isinstance(envelope.message, Services):
-            self.services = envelope.message
-        elif isinstance(envelope.message, DataReports):
-            self.data = envelope.message
-            self.data_ns = now_ns
         return ""
 
     def update_link_quality(self, now_ns: int, hearing: Hearing) -> None:

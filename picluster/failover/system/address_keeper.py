@@ -31,7 +31,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import (
     ALL_DESCRIPTORS,
@@ -114,10 +114,10 @@ class KernelAddressKeeper:
         self._gateway_query: GatewayQuery | None = None
         self._own_addresses_changed = False
 
-    def list_missing_protections(self) -> tuple[str, ...]:
+    def list_missing_protections(self) -> tuple[Reason, ...]:
         """Return a warning if there is no gate, or only a part of it, so that the kernel cannot end leases by itself;
         otherwise an empty tuple."""
-        return (str(make_reason(Code.NO_GATE, self._gate_error)),) if self._gate_error else ()
+        return (make_reason(Code.NO_GATE, self._gate_error),) if self._gate_error else ()
 
     def describe_inability(self) -> str:
         """Return a message about the capabilities that this process lacks for holding addresses; empty if none is known to

@@ -15,6 +15,7 @@ import socket
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.interfaces import ALL_DESCRIPTORS, Clock, GatewayAnswered, Observation
 from picluster.core.model.inventory import FloatingAddress, IPAddress
 from picluster.errors import KernelError
@@ -45,12 +46,13 @@ class LoopbackAddressKeeper:
         self._held_ports: dict[str, HeldPort] = {}
         self._gateway_answers: list[Observation] = []
 
-    def list_missing_protections(self) -> tuple[str, ...]:
+    def list_missing_protections(self) -> tuple[Reason, ...]:
         """Return the warning that a frozen agent keeps its port beyond its lease."""
-        return (
+        text = (
             "Floating addresses are ports on loopback here: a frozen agent keeps its port, "
-            "so its address moves only after the agent resumes or exits.",
+            "so its address moves only after the agent resumes or exits."
         )
+        return (Reason(Code.OTHER, (text,)),)
 
     def describe_inability(self) -> str:
         """Return an empty string, since nothing keeps this process from holding addresses."""

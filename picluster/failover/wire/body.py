@@ -12,13 +12,13 @@ from picluster.core.model.messages import (
     Bundle,
     Claim,
     Connected,
-    DataReport,
     DataReports,
     Dead,
     Envelope,
     Fragment,
     Grant,
     Heartbeat,
+    Ignored,
     Message,
     Offer,
     Probe,
@@ -42,7 +42,6 @@ from picluster.failover.wire.fields import (
 )
 from picluster.failover.wire.fragments import read_fragment, write_fragment
 from picluster.failover.wire.heartbeat import read_heartbeat, write_heartbeat
-from picluster.failover.wire.services import read_services, write_services
 
 _FRAME = struct.Struct("!BQQQ")
 _CLAIM = struct.Struct("!QIIBB")
@@ -61,10 +60,9 @@ _KIND_GRANT = 3
 _KIND_REFUSAL = 4
 _KIND_RELEASE = 5
 _KIND_OFFER = 6
-_KIND_SERVICES = 7
+_KIND_IGNORED = 7
 _KIND_UNHEARD = 8
 _KIND_DEAD = 9
-_KIND_DATA = 10
 _KIND_CONNECTED = 11
 _KIND_FRAGMENT = 12
 _KIND_GRANT_WITH_HISTORY = 13
@@ -72,55 +70,6 @@ _KIND_PROBE = 14
 _KIND_BUNDLE = 15
 MOST_BUNDLED = 20
 """So many claims fit into a datagram, with the longest names."""
-_REPORT = struct.Struct("!BIBII")
-_NO_PERCENT = 0xFF
-_NO_AGE = 0xFFFF_FFFF
-
-
-def write_data_reports(message: DataReports, room: int) -> bytes:
-    """Encode as many reports on services' data as fit into `room` bytes. This format is for agents of 0.3.0
-    (`picluster.agent.messenger`)."""
-    pieces = [_write_report(report) for report in message.reports]
-    while 1 + sum(map(len, pieces)) > room:
-        pieces.pop()
-    return bytes([len(pieces)]) + b"".join(pieces)
-
-
-def _write_report(report: DataReport) -> bytes:
-    """Encode one service's data report: how full its volume is, and the ages of its last copy, backup and failure."""
-    ages_s = (report.copy_age_s, report.backup_age_s, report.failure_age_s)
-    copy_s, backup_s, failure_s = (_NO_AGE if age_s is None else min(age_s, _NO_AGE - 1) for age_s in ages_s)
-    fill = _NO_PERCENT if report.fill_percent is None else report.fill_percent
-    return _REPORT.pack(fill, copy_s, report.knows_backups, backup_s, failure_s) + write_name(report.service)
-
-
-def read_data_reports(body: bytes, offset: int) -> tuple[DataReports, int]:
-    """Decode the reports on services' data at `offset`. Return them and the offset after them."""
-    reports = []
-    count = body[offset]
-    offset = offset + 1
-    for _ in range(count):
-        fill, copy_s, knows_backups, backup_s, failure_s = _REPORT.unpack_from(body, offset)
-        service, offset = read_name(body, offset + _REPORT.size)
-        if 100 < fill < _NO_PERCENT:
-            raise make_malformed_error(f"a volume that is {fill} % full")
-        percent = None if fill == _NO_PERCENT else fill
-        reports.append(
-            DataReport(
-                service,
-                percent,
-                _decode_age(copy_s),
-                (False, True)[knows_backups],
-                _decode_age(backup_s),
-                _decode_age(failure_s),
-            )
-        )
-    return DataReports(tuple(reports)), offset
-
-
-def _decode_age(seconds: int) -> int | None:
-    """Return the age in seconds, or None if the field has the marker for no age."""
-    return None if seconds == _NO_AGE else seconds
 
 
 def write_body(envelope: Envelope, room: int) -> bytes:
@@ -179,7 +128,7 @@ def _write_message(message: Message, room: int, sequence: int) -> tuple[int, byt
         case Heartbeat():
             return _KIND_HEARTBEAT, write_heartbeat(message, room, sequence)
         case _:
-            return _write_report_or_fencing(message, room)
+            return _write_report_or_fencing(message)
 
 
 def _write_grant(grant: Grant) -> tuple[int, bytes]:
@@ -191,15 +140,14 @@ def _write_grant(grant: Grant) -> tuple[int, bytes]:
 
 
 def _write_report_or_fencing(
-    message: Services | DataReports | Fragment | Connected | Probe | Unheard | Dead, room: int
+    message: Services | DataReports | Fragment | Connected | Probe | Unheard | Dead | Ignored,
 ) -> tuple[int, bytes]:
-    """Encode a message that is neither a heartbeat nor about a lease, and return the code of its kind and its bytes. `room`
-    is the number of bytes available, and limits only the reports on services and data."""
+    """Encode a message that is neither a heartbeat nor about a lease, and return the code of its kind and its bytes."""
     match message:
-        case Services():
-            return _KIND_SERVICES, write_services(message, room)
-        case DataReports():
-            return _KIND_DATA, write_data_reports(message, room)
+        case Services() | DataReports():
+            raise ValueError("a report has to be split into fragments")
+        case Ignored():
+            return _KIND_IGNORED, message.data
         case Fragment():
             return _KIND_FRAGMENT, write_fragment(message)
         case Connected():
@@ -300,10 +248,9 @@ _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_REFUSAL: _read_refusal,
     _KIND_RELEASE: _read_release,
     _KIND_OFFER: _read_offer,
-    _KIND_SERVICES: read_services,
+    _KIND_IGNORED: lambda body, offset: (Ignored(body[offset:]), len(body)),
     _KIND_UNHEARD: _read_unheard,
     _KIND_DEAD: _read_dead,
-    _KIND_DATA: read_data_reports,
     _KIND_CONNECTED: read_connected,
     _KIND_FRAGMENT: read_fragment,
     _KIND_PROBE: _read_probe,

@@ -1,7 +1,4 @@
-"""Encodes and decodes a holder's list of TCP connections.
-
-Agents before 0.3.0 refuse this kind, so it is sent only to later versions.
-"""
+"""Encodes and decodes a holder's list of TCP connections."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Reports on services and their data, of any length: compressed JSON, in as many datagrams as it takes.
-
-Agents before 0.4.0 refuse this kind, and get `services` and the reports on data (`body`) instead.
-"""
+"""Reports on services and their data, of any length: compressed JSON, in as many datagrams as it takes."""
 
 from __future__ import annotations
 

@@ -2,9 +2,9 @@
 
 If a heartbeat would be too long, hearings are left out first: about 50 fit with short names, 20 with the longest. A hash of
 the sequence number selects them, so that no regular step between the numbers of two heartbeats can omit the same hearing for
-ever. Only if the addresses alone are too many, vitals, note and previous holders are left out, and then addresses, selected
-in the same way. With names of 32 bytes this takes more than 18 addresses held by one node; with names of 12 it takes more
-than 30.
+ever. Only if the addresses alone are too many, vitals, reasons and previous holders are left out, and then addresses,
+selected in the same way. With names of 32 bytes this takes more than 18 addresses held by one node; with names of 12 it
+takes more than 30.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import hashlib
 import struct
 from collections.abc import Sequence
 
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.messages import Hearing, Heartbeat, Held
 from picluster.failover.wire.fields import (
     CAUSE_CODES,
@@ -36,28 +37,32 @@ _FIT = 1
 _STANDBY = 2
 _LEAVING = 4
 _IDENTIFYING = 8
-_ALL_FLAGS = _FIT | _STANDBY | _LEAVING | _IDENTIFYING
+_HAS_REASONS = 16
+_ALL_FLAGS = _FIT | _STANDBY | _LEAVING | _IDENTIFYING | _HAS_REASONS
+MOST_REASONS = 6
+"""The limit is a count, so that the length of a text has no effect on which codes are sent."""
 _MOST_U8 = (1 << 8) - 1
 _MOST_U32 = (1 << 32) - 1
 
 
 def write_heartbeat(heartbeat: Heartbeat, room: int, sequence: int) -> bytes:
     """Encode the heartbeat, or the part of it that fits into `room` bytes. Hearings are left out first, then the vitals,
-    note and previous holders, and held addresses last. `sequence` selects which hearings and addresses stay."""
+    reasons and previous holders, and held addresses last. `sequence` selects which hearings and addresses stay."""
     flags = (
         _FIT * heartbeat.fit
         | _STANDBY * heartbeat.standby
         | _LEAVING * heartbeat.leaving
         | _IDENTIFYING * heartbeat.identifying
     )
-    fixed = _HEARTBEAT.pack(ROLE_CODES[heartbeat.role], flags, heartbeat.epoch, heartbeat.uptime_us, heartbeat.challenge)
-    head = fixed + write_optional_name(heartbeat.version)
-    room -= len(head) + 3  # the three counts
+    version = write_optional_name(heartbeat.version)
+    room -= _HEARTBEAT.size + len(version) + 3  # the three counts
     vitals = write_vitals(heartbeat.vitals)
-    note = write_note(heartbeat.note)
+    reasons = heartbeat.reasons[:MOST_REASONS]
+    note = _write_reasons(reasons) if reasons else write_note(heartbeat.note)
     previous_holders, holds = _write_holds(heartbeat.holds)
     if len(vitals + note) + _total_length(previous_holders) + _total_length(holds) > room:
         vitals = write_vitals(None)
+        reasons = ()
         note = write_note("")
         previous_holders = []
         holds = _select_fitting_pieces(
@@ -65,9 +70,11 @@ def write_heartbeat(heartbeat: Heartbeat, room: int, sequence: int) -> bytes:
         )
     room -= len(vitals + note) + _total_length(previous_holders) + _total_length(holds)
     hearings = _select_fitting_pieces([_write_hearing(hearing) for hearing in heartbeat.hearings], room, sequence)
+    flags |= _HAS_REASONS * bool(reasons)
     return b"".join(
         (
-            head,
+            _HEARTBEAT.pack(ROLE_CODES[heartbeat.role], flags, heartbeat.epoch, heartbeat.uptime_us, heartbeat.challenge),
+            version,
             vitals,
             note,
             *_prefix_with_count(previous_holders),
@@ -75,6 +82,14 @@ def write_heartbeat(heartbeat: Heartbeat, room: int, sequence: int) -> bytes:
             *_prefix_with_count(hearings),
         )
     )
+
+
+def _write_reasons(reasons: Sequence[Reason]) -> bytes:
+    pieces = [
+        write_name(reason.code.value) + b"".join(_prefix_with_count([write_note(value) for value in reason.values]))
+        for reason in reasons
+    ]
+    return b"".join(_prefix_with_count(pieces))
 
 
 def _write_holds(holds: Sequence[Held]) -> tuple[list[bytes], list[bytes]]:
@@ -133,7 +148,8 @@ def read_heartbeat(body: bytes, offset: int) -> tuple[Heartbeat, int]:
         raise make_malformed_error(f"unknown flags {flags:#x}")
     version, offset = read_text(body, offset + _HEARTBEAT.size)
     vitals, offset = read_vitals(body, offset)
-    note, offset = read_text(body, offset, LONGEST_NOTE)
+    reasons, offset = _read_reasons(body, offset) if flags & _HAS_REASONS else ((), offset)
+    note, offset = ("", offset) if reasons else read_text(body, offset, LONGEST_NOTE)
     previous_holders, offset = _read_previous_holders(body, offset)
     holds, offset = _read_holds(body, offset, previous_holders)
     hearings, offset = _read_hearings(body, offset)
@@ -141,7 +157,26 @@ def read_heartbeat(body: bytes, offset: int) -> tuple[Heartbeat, int]:
     standby = bool(flags & _STANDBY)
     leaving = bool(flags & _LEAVING)
     fields = (ROLES[role], epoch, fit, standby, leaving, uptime_us, version, challenge, note, tuple(holds), tuple(hearings))
-    return Heartbeat(*fields, vitals=vitals, identifying=bool(flags & _IDENTIFYING)), offset
+    return Heartbeat(*fields, vitals=vitals, identifying=bool(flags & _IDENTIFYING), reasons=reasons), offset
+
+
+def _read_reasons(body: bytes, offset: int) -> tuple[tuple[Reason, ...], int]:
+    """Decode the reasons at `offset`. Return them and the offset after them. An unknown code becomes `Code.OTHER`."""
+    count = body[offset]
+    offset += 1
+    if not 1 <= count <= MOST_REASONS:
+        raise make_malformed_error(f"{count} reasons")
+    reasons = []
+    for _ in range(count):
+        code, offset = read_name(body, offset)
+        value_count = body[offset]
+        offset += 1
+        values = []
+        for _ in range(value_count):
+            value, offset = read_text(body, offset, LONGEST_NOTE)
+            values.append(value)
+        reasons.append(Reason(Code(code), tuple(values)))
+    return tuple(reasons), offset
 
 
 def _read_previous_holders(body: bytes, offset: int) -> tuple[list[str], int]:

@@ -7,9 +7,6 @@
     u16 supply in mA, u16 lateness in tenths of a millisecond; and, only where one of them is known, u32 bytes received and
     u32 bytes sent a second, u16 pieces of jobs; and, only where it is known, u16 security updates
 
-Agents refuse a row that is longer than their own, so they get only the readings of their release
-(`trim_vitals_for_release`).
-
 A reading that is too large for its field is sent as the largest valid value. Readings change every few seconds, while
 heartbeats go to all nodes several times a second: so the results of encoding and decoding are cached.
 """
@@ -18,13 +15,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from dataclasses import fields, replace
+from dataclasses import fields
 from functools import lru_cache
 from typing import Any, cast
 
 from picluster.core.model.vitals import Vitals
 from picluster.failover.wire.fields import make_malformed_error
-from picluster.failover.wire.releases import find_wire_support
 
 _COLDEST_C = -273.2
 _WIDTHS = {
@@ -54,14 +50,12 @@ _WIDTHS = {
 }
 """The struct code of each reading. The list is explicit since it is the format: a new reading in `Vitals` has to be added
 here, too."""
-_SINCE_0_2 = {"received_bytes_per_s": "I", "sent_bytes_per_s": "I", "job_pieces": "H"}
-"""Readings that 0.1.0 did not have."""
-_SINCE_0_3 = {"security_updates": "H"}
-"""Readings that 0.2.0 did not have."""
-_ALL = _WIDTHS | _SINCE_0_2 | _SINCE_0_3
+_ACTIVITY = {"received_bytes_per_s": "I", "sent_bytes_per_s": "I", "job_pieces": "H"}
+_UPDATES = {"security_updates": "H"}
+_ALL = _WIDTHS | _ACTIVITY | _UPDATES
 _ROWS = {
     row.size: (row, tuple(names), tuple(added))
-    for names, added in ((_ALL, _SINCE_0_3), (_WIDTHS | _SINCE_0_2, _SINCE_0_2), (_WIDTHS, {}))
+    for names, added in ((_ALL, _UPDATES), (_WIDTHS | _ACTIVITY, _ACTIVITY), (_WIDTHS, {}))
     for row in [struct.Struct("!" + "".join(names.values()))]
 }
 """The row layouts by length, the longest first, each with its readings and those that the next shorter one lacks."""
@@ -91,16 +85,6 @@ def write_vitals(vitals: Vitals | None) -> bytes:
         if not added or any(getattr(vitals, name) is not None for name in added)
     )
     return bytes((row.size,)) + row.pack(*(_encode_reading(name, getattr(vitals, name), _UNKNOWN[name]) for name in names))
-
-
-@lru_cache(maxsize=4)
-def trim_vitals_for_release(vitals: Vitals | None, version: str) -> Vitals | None:
-    """Return the vitals without the readings that an agent of this version would refuse."""
-    support = find_wire_support(version)
-    if vitals is None or support.data_reports:
-        return vitals
-    unsupported_readings: dict[str, Any] = dict.fromkeys(_SINCE_0_3 if support.services else _SINCE_0_2 | _SINCE_0_3)
-    return replace(vitals, **unsupported_readings)
 
 
 def _encode_reading(name: str, reading: float | None, unknown: int) -> int:

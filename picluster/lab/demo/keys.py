@@ -349,7 +349,7 @@ class DemoOperator:
             note = "agent has exited"
         elif self._is_booting(node):
             return replace(node, state=NodeState.STARTING)
-        return replace(node, note=note) if note else node
+        return replace(node, note=note, reasons=()) if note else node
 
     def _is_booting(self, node: NodeView) -> bool:
         """Return whether the node is silent only because it has not been heard since a key plugged it in."""

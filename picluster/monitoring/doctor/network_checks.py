@@ -14,7 +14,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import permutations
 
-from picluster.core.conditions.notes import filter_notices
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import is_ethernet
@@ -289,7 +288,7 @@ def _report_blocked_ports(evidence: Evidence) -> Iterator[Finding]:
 def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: list[str]) -> Finding:
     """Return the finding for a node whose agent receives nothing from `others`, with the fix for the likely cause."""
     observation = f"its agent receives nothing from {' and '.join(others)}, whose agents are up"
-    if dropped := filter_notices(Code.DATAGRAMS_DROPPED, examined.snapshot.notices if examined.snapshot else ()):
+    if examined.snapshot and (dropped := examined.snapshot.list_notices(Code.DATAGRAMS_DROPPED)):
         return bad(f"{observation}: {dropped[0]}", command=evidence.build_up_command(), about=examined.node)
     inventory = evidence.inventory
     node = inventory.node(examined.node) if inventory is not None else None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from picluster.core.conditions.notes import filter_notices
 from picluster.core.conditions.reasons import Code
 from picluster.core.texts.amounts import format_duration
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
@@ -152,13 +151,10 @@ def check_kernel_gate(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
 
     The evidence is the agent's report, or a separate test where no agent runs.
     """
-    notices = examined.snapshot.notices if examined.snapshot is not None else ()
-    gaps = filter_notices(Code.NO_GATE, notices)
-    if examined.snapshot is None:
-        if examined.gaps is None:
-            yield unknown("no agent is running there to test its kernel")
-            return
-        gaps = [*examined.gaps]
+    gaps = examined.gaps if examined.snapshot is None else examined.snapshot.list_notices(Code.NO_GATE)
+    if gaps is None:
+        yield unknown("no agent is running there to test its kernel")
+        return
     command = evidence.build_root_command("modprobe -a nf_tables nft_fib_inet")
     yield from (bad(notice, "Load the nftables modules, or install a kernel that has them", command) for notice in gaps)
     if not gaps:

@@ -50,14 +50,16 @@ def held(for_s):
 def test_when_a_node_blames_its_link(length_s, network, percent):
     link = after(length_s, **network)
     blamed = (f"its link loses about {percent} % of its packets", {"pi2", "pi3"}, Severity.WARNING)
-    assert (link.note, link.clean_peers, link.build_event().severity) == (blamed if percent else ("", set(), Severity.INFO))
+    assert (str(link.reason or ""), link.clean_peers, link.build_event().severity) == (
+        blamed if percent else ("", set(), Severity.INFO)
+    )
 
 
 @pytest.mark.parametrize(
     ("inbound", "later_s", "warns"), [((0, 0), 59.9, True), ((4, 4), 60, False), ((5, 5), 60, True), ((), 60, True)]
 )
 def test_the_warning_ends_after_a_good_minute(inbound, later_s, warns):
-    assert bool(judge(after(15), 15 + later_s, inbound).note) is warns
+    assert bool(judge(after(15), 15 + later_s, inbound).reason) is warns
 
 
 @pytest.mark.parametrize(("attempts", "pause_s"), [(1, 20), (2, 40), (8, 2_560), (9, 2_560)])

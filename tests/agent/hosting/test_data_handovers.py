@@ -12,6 +12,7 @@ from picluster.core.model.status import read_status
 from picluster.errors import ControlError
 from tests.agent.hosting.test_services import HOME, requests, well
 from tests.agent.support.workbench import Bench, releases
+from tests.support.notes import reasons_in
 
 pytestmark = pytest.mark.slow
 
@@ -77,7 +78,7 @@ def test_if_the_last_copy_fails_the_services_run_here_again(bench, step):
 
 @steps
 def test_a_node_that_could_not_run_the_service_is_refused_beforehand(bench, step):
-    bench.puppets["pi2"].say(Services((ServiceReport("home", ServiceState.MISSING, note="no image"),)))
+    bench.puppets["pi2"].say(Services((ServiceReport("home", ServiceState.MISSING, reasons=reasons_in("no image")),)))
     bench.run(10)
     with pytest.raises(ValueError, match="pi2 cannot run home: no image"):
         step(bench.agent)
@@ -90,7 +91,9 @@ def test_a_node_that_could_not_run_the_service_is_refused_beforehand(bench, step
 def test_a_node_without_the_volume_is_refused_and_one_with_an_old_copy_gets_it_first(bench):
     with pytest.raises(ValueError, match="its data is only on pi1 and pi2"):
         bench.agent.move("web", "pi3")
-    bench.puppets["pi2"].say(Services((ServiceReport("home", ServiceState.MISSING, note="its newest data is on pi1"),)))
+    bench.puppets["pi2"].say(
+        Services((ServiceReport("home", ServiceState.MISSING, reasons=reasons_in("its newest data is on pi1")),))
+    )
     bench.run(10)
     bench.agent.move("web", "pi2")
     assert requests(bench, SendData)

@@ -23,7 +23,7 @@ class Node:
         self.connected, self.sent, self.tickled, thing = (), [], [], SimpleNamespace
         self.rule = DeadConnections(
             thing(list_connections=lambda _: {"web": self.connected}, tickle=lambda _, client: self.tickled.append(client)),
-            thing(list_peers_since_0_3=lambda _: PEERS, send=lambda *words: self.sent.append(words)),
+            thing(get_live_heartbeats=lambda _: PEERS, send=lambda *words: self.sent.append(words)),
             thing(
                 configuration=Configuration(1, (), (WEB,)),
                 report_leases=lambda _: [thing(address=holds)],

@@ -1,7 +1,5 @@
 """A holder tells its successors about its TCP connections, and the next holder tickles their clients."""
 
-from dataclasses import replace
-
 import pytest
 
 from picluster.agent.hosting.dead_connections import MOST_KEPT, ROUNDS_MS
@@ -42,17 +40,6 @@ def test_a_connection_that_began_just_before_a_move_reaches_the_successor():
     bench.run(25)
     assert bench.keeper.held == set()
     assert told(bench.puppets["pi2"]) == [tuple(clients(1))]
-
-
-def test_an_agent_of_0_2_0_gets_no_list():
-    bench = Bench().holding()
-    old = bench.puppets["pi2"]
-    old.state = replace(old.state, version="0.2.0")
-    bench.run(200)
-    bench.clients.open = clients(1)
-    bench.run(2_500)
-    assert told(old) == []
-    assert told(bench.puppets["pi3"]) == [tuple(clients(1))]
 
 
 def successor_that_heard(*lists, pause_ms=0):

@@ -107,16 +107,14 @@ def test_a_successor_ends_it_and_the_kill_does_not_blame_the_app():
     assert event.text == "home on pi1 was killed by picluster because pi2 has it"
 
 
-@pytest.mark.parametrize(("version", "has_history"), [("0.1.0", False), ("0.5.0", False), ("0.6.0", True), ("0.10.0", True)])
-def test_only_newer_agents_get_the_history_of_a_grant(version, has_history):
+def test_a_grant_has_its_history():
     bench = Bench(more=HOME)
     pi2 = bench.puppets["pi2"]
-    pi2.state = replace(pi2.state, version=version)
     bench.ready()
     pi2.say(Claim("web", 1, 4_000_000, 1))
     bench.run(20)
     [grant] = pi2.heard_of(Grant)
-    assert bool(grant.alone_ms) is has_history
+    assert grant.alone_ms
 
 
 def test_a_version_on_trial_is_not_paused():

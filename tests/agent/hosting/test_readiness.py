@@ -5,6 +5,7 @@ import pytest
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import ServiceReport, ServiceState
 from tests.agent.support.workbench import Bench
+from tests.support.notes import reasons_in
 
 pytestmark = pytest.mark.slow
 
@@ -71,7 +72,7 @@ def test_without_a_check_or_a_port_it_has_to_stay_up():
 
 def test_a_stop_that_needed_sigkill_is_one_event():
     bench = just_started()
-    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, note="its last stop needed SIGKILL"))
+    bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=reasons_in("its last stop needed SIGKILL")))
     bench.run(5_000)
     assert [one.service for one in bench.told(EventKind.SERVICE_KILLED)] == ["home"]
 

@@ -7,9 +7,8 @@ import pytest
 from picluster.agent.hosting.services import LocalServices
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.executor_messages import Drain, Drained, Extend, Guard, Hold, Leave, Left, Restart, Status, Task
-from picluster.core.model.messages import Heartbeat, Services
+from picluster.core.model.messages import Services
 from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceState
-from picluster.core.model.vitals import Vitals
 from picluster.failover import effects
 from tests.agent.support.workbench import Bench, inventory, releases
 
@@ -269,26 +268,6 @@ def test_a_board_that_hangs_is_noticed_by_the_silence_of_its_checks():
     bench.run(40_000)
     state = bench.agent.build_snapshot("12:00").services[0].nodes[0]
     assert (state.state, "hung" in state.note) == (ServiceState.UNHEALTHY, True)
-
-
-def test_agents_of_0_1_0_are_not_told_what_they_cannot_read():
-    bench = holding()
-    bench.puppets["pi2"].state = replace(bench.puppets["pi2"].state, version="0.1.0")
-    bench.run(500)
-    bench.agent.local_status.receive_vitals(
-        bench.clock.ns, Vitals(load_percent=4, received_bytes_per_s=12_000, sent_bytes_per_s=800, job_pieces=3)
-    )
-    for puppet in bench.puppets.values():
-        puppet.heard.clear()
-    bench.run(4_000)
-    assert not bench.puppets["pi2"].heard_of(Services)
-    assert bench.puppets["pi3"].heard_of(Services)
-    told = {
-        name: [one.vitals for one in puppet.heard_of(Heartbeat) if one.vitals][-1] for name, puppet in bench.puppets.items()
-    }
-    assert (told["pi2"].load_percent, told["pi2"].received_bytes_per_s, told["pi2"].sent_bytes_per_s) == (4, None, None)
-    assert (told["pi2"].job_pieces, told["pi3"].job_pieces) == (None, 3)
-    assert (told["pi3"].load_percent, told["pi3"].received_bytes_per_s) == (4, 12_000)
 
 
 def test_a_service_that_is_stopped_by_hand_stays_stopped_on_all_nodes():

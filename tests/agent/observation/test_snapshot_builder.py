@@ -18,6 +18,7 @@ from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, Nod
 from picluster.core.texts.moves import describe_cause, describe_move
 from picluster.dashboard.summary_sentence import describe_cluster_state
 from picluster.inventory import load
+from tests.support.notes import reasons_in
 
 MS = 1_000_000
 SILENT_NS = 1_000 * MS
@@ -206,14 +207,14 @@ def test_a_holder_that_was_never_heard_here_is_known_from_the_voters() -> None:
 
 def test_a_node_that_cannot_hold_an_address_is_no_healthy_clusters() -> None:
     for name, state in (("pi1", NodeState.HOLDER), ("pi2", NodeState.DEGRADED)):
-        snapshot = seen(changed(name, note="cannot hold dns: no link"))
+        snapshot = seen(changed(name, reasons=reasons_in("cannot hold dns: no link")))
         assert node(snapshot, name).state is state
         assert snapshot.health is Health.DEGRADED
         assert "cannot hold dns: no link" in describe_cluster_state(snapshot)
 
 
 def test_a_node_that_reports_another_one_is_well_itself() -> None:
-    snapshot = seen(changed("pi2", note="web at pi1 does not answer broadcasts"))
+    snapshot = seen(changed("pi2", reasons=reasons_in("web at pi1 does not answer broadcasts")))
     assert node(snapshot, "pi2").state is NodeState.READY
     assert snapshot.health is Health.DEGRADED
     assert describe_cluster_state(snapshot) == "pi2: web at pi1 does not answer broadcasts"
@@ -260,7 +261,7 @@ def test_nothing_happened() -> None:
         (well(), changed("pi2", leaving=True), "pi2 was stopped"),
         (well(), changed("pi2", standby=True), "pi2 is on standby"),
         (changed("pi2", standby=True), well(), "pi2 is healthy again"),
-        (well(), changed("pi2", fit=False, note="eth0 has no link"), "pi2 is unfit: eth0 has no link"),
+        (well(), changed("pi2", fit=False, reasons=reasons_in("eth0 has no link")), "pi2 is unfit: eth0 has no link"),
         (well(), changed("pi2", fit=False), "pi2 is unfit: no reason given"),
         (well(), changed("pi2", hearings=()), "pi2 cannot reach a majority of the voters"),
     ],

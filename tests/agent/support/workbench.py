@@ -14,6 +14,7 @@ from random import Random
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent, Ports
 from picluster.agent.messenger import Identity, Messenger
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.interfaces import ALL_DESCRIPTORS, LinkChanged, Observation
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
@@ -21,10 +22,11 @@ from picluster.core.model.events import Event, EventKind, LoggedEvent
 from picluster.core.model.executor_messages import Answer, Guard, Request, Status
 from picluster.core.model.inventory import FloatingAddress, Inventory, IPAddress, Role
 from picluster.core.model.local_network import NetworkInterface
-from picluster.core.model.messages import Bundle, Claim, Grant, Heartbeat, Message, Release, TcpClient
+from picluster.core.model.messages import Bundle, Claim, DataReports, Grant, Heartbeat, Message, Release, Services, TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
 from picluster.errors import KernelError
 from picluster.failover.wire import Codec, Keyring
+from picluster.failover.wire.fragments import split_into_fragments
 from picluster.inventory import load
 
 MS = 1_000_000
@@ -139,8 +141,8 @@ class Keeper:
     def describe_inability(self) -> str:
         return self.rightless
 
-    def list_missing_protections(self) -> tuple[str, ...]:
-        return self.gaps
+    def list_missing_protections(self) -> tuple[Reason, ...]:
+        return tuple(Reason(Code.OTHER, (gap,)) for gap in self.gaps)
 
     def interfaces(self) -> tuple[NetworkInterface, ...]:
         return self.links
@@ -343,7 +345,8 @@ class Puppet:
             self.say(replace(self.state, challenge=link.challenge, hearings=hearings), peer)
 
     def say(self, message: Message, to: str = "pi1") -> None:
-        self.messenger.send(self.bench.clock.ns, to, message)
+        for piece in split_into_fragments(message) if isinstance(message, Services | DataReports) else (message,):
+            self.messenger.send(self.bench.clock.ns, to, piece)
 
     def listen(self) -> None:
         for received in self.messenger.receive(self.bench.clock.ns):

@@ -10,7 +10,6 @@ from picluster.agent.clients.agents import Agents
 from picluster.cli.main import main
 from picluster.controller.commands.balance import balance_apps
 from picluster.core.balance import count_apps, plan_moves
-from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.inventory import Role
 from picluster.core.model.serialization import to_plain
@@ -74,7 +73,7 @@ def test_every_placement_becomes_even_by_the_fewest_moves():
     [
         {"node": {"maintenance_s": 0}},
         {"node": {"free_memory_mb": 90}},
-        {"node": {"note": encode_reasons(make_reason(Code.LINK_LOSSY, 20))}},
+        {"node": {"reasons": (make_reason(Code.LINK_LOSSY, 20),)}},
         {"address": {"successors": ()}},
         {"address": {"priorities": (200, 100, 100)}},
         {"address": {"priorities": ()}},

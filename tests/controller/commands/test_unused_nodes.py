@@ -8,7 +8,6 @@ from picluster.controller.cluster.more_nodes import add_targets, list_further_no
 from picluster.controller.commands.address_holder import refuse_unlisted_node
 from picluster.controller.commands.balance import list_offers
 from picluster.core.balance import PlannedMove
-from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.snapshot import NodeState
 from picluster.errors import PiclusterError
@@ -84,7 +83,7 @@ def test_an_edit_is_offered_only_if_it_makes_the_spread_more_even(tmp_path, hold
     assert offers_of(tmp_path, {app: f"pi{number}" for app, number in zip("abcd", holders, strict=False)}) == offers
 
 
-@pytest.mark.parametrize("node", [{"maintenance_s": 0}, {"note": encode_reasons(make_reason(Code.LINK_LOSSY, 20))}])
+@pytest.mark.parametrize("node", [{"maintenance_s": 0}, {"reasons": (make_reason(Code.LINK_LOSSY, 20),)}])
 def test_a_pi_in_maintenance_or_with_a_lossy_link_is_not_offered(tmp_path, node):
     assert offers_of(tmp_path, dict.fromkeys("abc", "pi1"), node=node) == []
 

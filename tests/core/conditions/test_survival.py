@@ -11,6 +11,7 @@ from picluster.core.conditions.survival import describe_counts, judge_survival, 
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import BackupState, NodeState, QuorumView, ServiceNodeView
 from tests.dashboard.example import HOUSE, SCENES, hearing, node
+from tests.support.notes import reasons_in
 
 SAFE = SCENES["house"]
 
@@ -25,7 +26,7 @@ def reported(name, **states):
     reports = {report.node: report for report in service.nodes}
     for where, given in states.items():
         state, note = given if isinstance(given, tuple) else (given, "")
-        reports[where] = ServiceNodeView(where, state, 5, note)
+        reports[where] = ServiceNodeView(where, state, 5, reasons=reasons_in(note))
     return with_service(name, nodes=tuple(reports.values()))
 
 

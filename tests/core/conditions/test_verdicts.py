@@ -43,9 +43,6 @@ ANSWERS = {
     Code.VOLUME_FULL: FAULT,
     Code.CERTIFICATE_MISSING: FAULT,
     Code.CERTIFICATE_UNSAVED: FAULT,
-    Code.DATA_OUTSIDE: UNHEALTHY._replace(headline="AT RISK"),
-    Code.LAYER_SET_ASIDE: UNHEALTHY,
-    Code.LAYER_UNKNOWN: UNHEALTHY,
 }
 """Any other reason is a plain warning."""
 

@@ -14,13 +14,14 @@ from picluster.core.texts.services import describe_place, describe_reason, descr
 from picluster.dashboard.summary import summarize_cluster
 from picluster.dashboard.summary_sentence import describe_cluster_state
 from tests.dashboard.example import SCENES
+from tests.support.notes import reasons_in
 
 SCENE = SCENES["services"]
 HOME, NAMES, PHOTOS = SCENE.services
 
 
 def on(node, state, note="", for_s=60):
-    return ServiceNodeView(node, state, for_s, note)
+    return ServiceNodeView(node, state, for_s, reasons=reasons_in(note))
 
 
 def once(*nodes):
@@ -98,7 +99,7 @@ def test_a_service_whose_card_has_returned_damaged_data_is_not_called_healthy():
 def test_a_node_in_maintenance_starts_no_service_that_comes_to_it():
     nodes = tuple(replace(node, maintenance_s=5) for node in SCENE.nodes)
     assert describe_successor(replace(SCENE, nodes=nodes), HOME) == "nobody: pi1 is in maintenance"
-    stopped = ServiceNodeView("pi1", ServiceState.STOPPED, 5, "stopped, and in maintenance")
+    stopped = ServiceNodeView("pi1", ServiceState.STOPPED, 5, reasons=reasons_in("stopped, and in maintenance"))
     assert describe_place(replace(HOME, nodes=(stopped,))) == "runs nowhere: pi1: stopped, and in maintenance"
 
 

@@ -1,6 +1,5 @@
 """Two nodes with cable and Wi-Fi: their datagrams fall back, and return when the better path works in both directions."""
 
-from dataclasses import replace
 from ipaddress import ip_interface, ip_network
 from random import Random
 
@@ -27,9 +26,9 @@ def endpoint(path, node):
 
 
 class TwoNodes:
-    def __init__(self, version="0.8.0"):
+    def __init__(self):
         self.now_ns = 1_000_000 * MS
-        self.heartbeat = replace(heartbeat(), version=version)
+        self.heartbeat = heartbeat()
         self.is_renewing = False
         """Whether pi1 sends a claim right before each heartbeat, whose grant arrives after it."""
         self.dead = set()
@@ -41,7 +40,7 @@ class TwoNodes:
         }
         for name, peer in (("pi1", "pi2"), ("pi2", "pi1")):
             endpoints = tuple(endpoint(path, peer) for path in PATHS)
-            self.nodes[name].record_sightings(self.now_ns, [DiscoveredAgent(peer, "home", Role.MEMBER, version, endpoints)])
+            self.nodes[name].record_sightings(self.now_ns, [DiscoveredAgent(peer, "home", Role.MEMBER, "1", endpoints)])
         self.run(8)
 
     def run(self, seconds, dead=(), senders=("pi1", "pi2")):
@@ -109,13 +108,6 @@ def test_a_cable_that_flaps_is_not_used_and_lost_probes_are_no_packet_loss():
         assert nodes.path == "wifi"
         nodes.run(1, ["cable"])
     assert [link.loss_from_percent for link in nodes.links] == [0, 0]
-
-
-def test_an_agent_of_0_7_gets_no_probe():
-    nodes = TwoNodes("0.7.0")
-    nodes.run(4, ["cable", "wifi"])
-    nodes.run(10)
-    assert nodes.path == "link-local"
 
 
 def test_a_replayed_question_is_not_answered():

@@ -101,7 +101,7 @@ def test_without_nftables_it_works_and_says_what_is_not_covered() -> None:
         keeper = KernelAddressKeeper(scene.clock, gate=missing)
         keeper.clear_addresses([FLOATING])
         (sentence,) = keeper.list_missing_protections()
-        assert "the kernel has no nftables" in sentence
+        assert "the kernel has no nftables" in str(sentence)
         scene.take(keeper, FLOATING)
         keeper.let_go(FLOATING)
         assert not scene.client.answered(FLOATING.address)

@@ -96,7 +96,7 @@ def test_two_cannot_hold_and_a_frozen_holder_keeps_the_port_until_it_dies(port: 
     clock = BootClock()
     keeper = LoopbackAddressKeeper("pi2", {"web": port}, clock)
     (sentence,) = keeper.list_missing_protections()
-    assert "frozen" in sentence
+    assert "frozen" in str(sentence)
     reading, writing = os.pipe()
     holder = os.fork()
     if holder == 0:

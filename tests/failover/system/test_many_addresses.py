@@ -186,7 +186,7 @@ def test_missing_rules_for_containers_are_reported_until_the_kernel_accepts_them
         gate.is_full = True
         keeper.look_up(FLOATING)
         [notice] = keeper.list_missing_protections()
-        assert "containers" in notice
+        assert "containers" in str(notice)
         scene.take(keeper, FLOATING)
         gate.is_full = False
         keeper.look_up(FLOATING)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import partial
+
 from hypothesis import strategies as st
 
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import (
     Bundle,
     Cause,
     Claim,
     Connected,
-    DataReport,
-    DataReports,
     Dead,
     Envelope,
     Grant,
@@ -30,6 +32,7 @@ from picluster.core.model.messages import (
 from picluster.core.model.vitals import Vitals
 from picluster.failover.wire import Codec, Keyring
 from picluster.failover.wire.body import MOST_BUNDLED
+from picluster.failover.wire.heartbeat import MOST_REASONS
 
 KEY = "00112233445566778899aabbccddeeff" * 2
 OTHER_KEY = "ffeeddccbbaa99887766554433221100" * 2
@@ -84,9 +87,10 @@ heartbeats = st.builds(
     st.none() | vitals,
     st.booleans(),
 )
-ages = st.none() | st.integers(0, 2**32 - 2)
-data_report = st.builds(DataReport, names, st.none() | st.integers(0, 100), ages, st.booleans(), ages, ages)
-data_reports = st.builds(DataReports, st.lists(data_report, max_size=5).map(tuple))
+reasons = st.builds(Reason, st.sampled_from(Code), st.lists(names, max_size=2).map(tuple))
+coded_heartbeats = st.builds(
+    partial(replace, note="", holds=(), hearings=()), heartbeats, reasons=st.lists(reasons, max_size=MOST_REASONS).map(tuple)
+)
 hosts = st.ip_addresses().map(lambda address: address.packed)
 tcp_clients = st.builds(TcpClient, hosts, st.integers(0, 65_535), st.integers(0, 65_535))
 connected = st.builds(Connected, names, st.lists(tcp_clients, max_size=5).map(tuple))
@@ -98,7 +102,7 @@ def in_envelopes(messages: st.SearchStrategy[Message]) -> st.SearchStrategy[Enve
 
 envelopes = in_envelopes(
     st.one_of(
-        claims, grants, bundles, refusals, offers, releases, heartbeats, unheard, dead, probes, data_reports, connected
+        claims, grants, bundles, refusals, offers, releases, heartbeats, unheard, dead, probes, coded_heartbeats, connected
     )
 )
 

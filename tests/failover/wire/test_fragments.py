@@ -1,4 +1,4 @@
-"""Reports of any length arrive whole, with their codes; agents of 0.3.0 get the sentences that they know."""
+"""Reports of any length arrive whole, with their codes."""
 
 from dataclasses import replace
 from random import Random
@@ -35,11 +35,10 @@ def received(envelopes):
     return list(filter(None, (reassembly.add(sent, sent.message) for sent in envelopes)))
 
 
-def heard_from_a_peer(version, report):
-    """What pi1 knows of pi2, which takes pi1 for an agent of this version."""
+def heard_from_a_peer(report):
+    """What pi1 knows of pi2."""
     bench = Bench().ready()
     sender = bench.puppets["pi2"].messenger
-    sender.links["pi1"].heartbeat = replace(sender.links["pi1"].heartbeat, version=version)
     (sender.send_services if isinstance(report, Services) else sender.send_data_reports)(bench.clock.ns, report)
     bench.run(10)
     return bench.agent.messenger.links["pi2"]
@@ -47,15 +46,9 @@ def heard_from_a_peer(version, report):
 
 def test_nothing_is_dropped_with_45_services():
     assert len(split_into_fragments(MANY)) > 1
-    assert heard_from_a_peer("0.4.0", MANY).services == MANY
+    assert heard_from_a_peer(MANY).services == MANY
     data = DataReports(tuple(DataReport(name, 42, 3, True, 900, memory_mb=77) for name in NAMES), free_memory_mb=800)
-    assert heard_from_a_peer("0.4.0", data).data == data
-
-
-def test_an_agent_of_0_3_gets_sentences_and_its_sentences_become_codes():
-    report = ServiceReport("home", ServiceState.MISSING, reasons=(make_reason(Code.NO_DEVICE, "/dev/ttyUSB0"),), version=4)
-    [heard] = heard_from_a_peer("0.3.0", Services((report,))).services.reports
-    assert (heard.note, heard.reasons, heard.version) == ("no /dev/ttyUSB0", report.reasons, 0)
+    assert heard_from_a_peer(data).data == data
 
 
 def test_fragments_fit_with_the_longest_names():

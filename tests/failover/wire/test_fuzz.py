@@ -13,27 +13,29 @@ from collections.abc import Callable
 
 import pytest
 
+from picluster.core.model.messages import Ignored
 from picluster.errors import WireError
 from picluster.failover.wire import LONGEST_DATAGRAM, Keyring, WireFault
 from picluster.failover.wire.seal import HEADER_BYTES, LONGEST_BODY, Seal
-from tests.failover.wire.envelopes import CODEC, EXAMPLES, KEY
+from tests.failover.wire.envelopes import CODEC, EXAMPLES, KEY, envelope
 
 pytestmark = pytest.mark.slow
 
 SEAL = Seal("home", Keyring.parse(KEY))
-DATAGRAMS = [CODEC.encode(sent) for sent in EXAMPLES]
+SENT = (*EXAMPLES, envelope(Ignored(bytes(4))))
+DATAGRAMS = [CODEC.encode(sent) for sent in SENT]
 BODIES = [SEAL.open(datagram) for datagram in DATAGRAMS]
-MESSAGES = {type(sent.message).__name__ for sent in EXAMPLES}
+MESSAGES = {type(sent.message).__name__ for sent in SENT}
 EDGES = (0, 1, 2, 3, 8, 9, 31, 32, 33, 100, 101, 127, 128, 200, 254, 255)
 
 
 def outcome(datagram: bytes) -> str:
     try:
-        envelope = CODEC.decode(datagram)
+        heard = CODEC.decode(datagram)
     except WireError as error:
         return error.kind
-    assert CODEC.encode(envelope) == datagram
-    return type(envelope.message).__name__
+    assert CODEC.encode(heard) == datagram
+    return type(heard.message).__name__
 
 
 def outcomes(make: Callable[[random.Random], bytes], seed: int, count: int) -> Counter[str]:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.messages import Cause, Envelope, Hearing, Heartbeat, Held
+from picluster.errors import WireError
 from picluster.failover.wire import LONGEST_DATAGRAM
-from tests.failover.wire.envelopes import CODEC, heartbeat
+from picluster.failover.wire.heartbeat import MOST_REASONS, read_heartbeat, write_heartbeat
+from tests.failover.wire.envelopes import CODEC, envelope, heartbeat
 
 LONG = "a-name-as-long-as-a-name-can-be-"  # 32 bytes
 
@@ -91,3 +96,17 @@ def test_too_many_addresses_take_turns() -> None:
     told = [{held.address for held in after_the_wire(beat, sequence).holds} for sequence in range(1, 301)]
     assert set.union(*told) == {held.address for held in beat.holds}
     assert min(map(len, told)) >= 18
+
+
+def test_reasons_are_limited_by_their_count_and_long_values_are_cut() -> None:
+    reasons = tuple(make_reason(Code.CANNOT_HOLD, f"web{number}", "x" * 300) for number in range(MOST_REASONS + 1))
+    heard = CODEC.decode(CODEC.encode(envelope(replace(heartbeat(), reasons=reasons)))).message
+    assert heard.reasons == tuple(make_reason(Code.CANNOT_HOLD, f"web{number}", "x" * 100) for number in range(MOST_REASONS))
+
+
+def test_a_code_of_a_later_release_is_shown_and_damaged_reasons_are_malformed() -> None:
+    data = write_heartbeat(replace(heartbeat(), reasons=(make_reason(Code.ON_WIFI, "it burns"),)), 1_000, 1)
+    assert read_heartbeat(data.replace(b"on-wifi", b"on-fire"), 0)[0].reasons == (make_reason(Code.OTHER, "it burns"),)
+    for count in (0, MOST_REASONS + 1):
+        with pytest.raises(WireError, match="reasons"):
+            read_heartbeat(data.replace(b"\x01\x07on-wifi", bytes([count]) + b"\x07on-wifi"), 0)

@@ -67,6 +67,7 @@ from tests.monitoring.doctor.scene import (
     spoiled,
     with_file,
 )
+from tests.support.notes import reasons_in
 
 
 @dataclass(frozen=True)
@@ -96,7 +97,7 @@ ONE_STRIP = replace(INVENTORY, nodes=tuple(replace(node, power_strip="desk") for
 
 ASKS = "cgroup_enable=memory cgroup_memory=1"
 BLOCKED = ServiceNodeView("pi2", ServiceState.MISSING, reasons=(make_reason(Code.UNREACHABLE, "containers"),))
-WITHOUT_STICK = ServiceNodeView("pi2", ServiceState.MISSING, note="no /dev/ttyUSB0")
+WITHOUT_STICK = ServiceNodeView("pi2", ServiceState.MISSING, reasons=reasons_in("no /dev/ttyUSB0"))
 UNHEALTHY = ServiceNodeView("pi3", ServiceState.UNHEALTHY, 5, "no answer")
 
 
@@ -166,7 +167,11 @@ CASES = [
     ),
     Case(
         *("volume space", WARNING, "volume home is 85 % full"),
-        serving(replace(HOME, nodes=(replace(HOME.nodes[0], note="one copy of its data; volume home is 85 % full"),))),
+        serving(
+            replace(
+                HOME, nodes=(replace(HOME.nodes[0], reasons=reasons_in("one copy of its data; volume home is 85 % full")),)
+            )
+        ),
     ),
     Case("container files", WARNING, "2.0 GB outside its mounts, most of it in /cache", with_layer(2_000_000_000), "pi2"),
     Case("card wear", WARNING, "the card of pi2 gets 30.0 GB a day", signs(card_written_bytes=30_000_000_000)),

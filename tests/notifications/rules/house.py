@@ -16,6 +16,7 @@ from picluster.notifications.rules.notifier import Memory, Notifier, Start
 from picluster.notifications.rules.peers import TICK_S
 from picluster.notifications.rules.sender_choice import Action, Attempt
 from picluster.notifications.settings import Kind, Receiver, Settings
+from tests.support.notes import reasons_in
 
 NAMES = ("pi1", "pi2", "pi3")
 INVENTORY = load(
@@ -165,7 +166,7 @@ class House:
         state = ServiceState.RUNNING if running_s >= 0 else ServiceState.STARTING
         state = pi.state or (state if self.holder == pi.name and not self.stopped else ServiceState.STOPPED)
         return Services(
-            (ServiceReport("assistant", state, max(running_s, 0), pi.note),),
+            (ServiceReport("assistant", state, max(running_s, 0), reasons=reasons_in(pi.note)),),
             () if state.can_run else ("assistant",),
             (ServiceOrder("assistant", 1, self.stopped),),
             (MaintenanceOrder("", 1, self.maintenance),),

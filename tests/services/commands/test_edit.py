@@ -16,6 +16,7 @@ from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.volume_files import VolumeFiles, locate_volume_file
 from tests.controller.shells import Answering, ChildShell, Heard, agents_of
 from tests.provision.remote.stage import Pretended
+from tests.support.notes import reasons_in
 from tests.support.python import PYTHON_WORD
 
 INVENTORY = load(
@@ -101,7 +102,7 @@ class Failed:
     def __init__(self):
         reports = (
             ServiceNodeView("pi1", ServiceState.FAILED),
-            ServiceNodeView("pi2", ServiceState.MISSING, 0, "its newest data is on pi1"),
+            ServiceNodeView("pi2", ServiceState.MISSING, reasons=reasons_in("its newest data is on pi1")),
         )
         self.view, self.holder = ServiceView("moving", MOVING.unit, MOVING.run, "moving", reports), "pi2"
 

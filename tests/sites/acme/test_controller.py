@@ -21,6 +21,7 @@ from picluster.sites.certificates.checks import check_certificates
 from picluster.sites.certificates.renewal import Certificate, CertificateSnapshot, Origin
 from picluster.sites.commands.site_certificates import prepare_certificates
 from picluster.sites.settings import Sites
+from tests.support.notes import reasons_in
 
 HOME = '[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n[addresses.web]\naddress = "192.0.2.50"\n'
 SECTION = '[certificates."example.org"]\nprovider = "desec"\n'
@@ -32,7 +33,10 @@ def inventory_with(*sites, section=SECTION):
 
 
 def noting(*notes):
-    reports = tuple(ServiceNodeView(f"pi{number}", ServiceState.RUNNING, 9, note) for number, note in enumerate(notes))
+    reports = tuple(
+        ServiceNodeView(f"pi{number}", ServiceState.RUNNING, 9, reasons=reasons_in(note))
+        for number, note in enumerate(notes)
+    )
     service = ServiceView(SERVICE, "", RunMode.EVERYWHERE, None, reports)
     return ClusterSnapshot("home", "", (), (), QuorumView((), (), 0), services=(service,))
 
