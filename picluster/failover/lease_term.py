@@ -90,7 +90,7 @@ class AdaptiveTerm:
 
     def reset_after_refusal(self, now_ns: int) -> None:
         """Go back to the inventory's lease for a while, because a voter has refused a longer term. Such a voter cannot
-        record the term, or runs release 0.1.0, which records it too late. Nothing happens if the term is not lengthened."""
+        record the term. Nothing happens if the term is not lengthened."""
         if self._factor > 1:
             self._factor = 1
             self._refused_until_ns = now_ns + SHORTEN_AFTER_NS

@@ -24,7 +24,7 @@ Send = Callable[[str | None, Mapping[str, str]], Mapping[str, Any]]
 Condition = Callable[[ClusterSnapshot], object]
 
 RELEASE_TIMEOUT_S = 60.0
-"""How long an agent may keep an address without reporting a handover; agents of 0.2.0 report none."""
+"""How long an agent may keep an address without reporting a handover."""
 SERVICE_CHANGE_TIMEOUT_S = 90.0
 """How long a service may take to stop, or to begin its start."""
 STALE_REPORT_S = 1.0
@@ -178,13 +178,12 @@ class Agents:
         for _ in wait:
             status = self.fetch_status(node)
             held = [address for address in list_held_addresses(status) if address in addresses]
-            leaving = status.leaving or {}
             if not held:
                 return
             for address in held:
-                if address in leaving:
+                if address in status.leaving:
                     wait.extend()
-                    report(leaving[address] or f"stopping the services of {address}")
+                    report(status.leaving[address] or f"stopping the services of {address}")
                 elif reason := status.stayed.get(address):
                     raise ControlError(f"{address} stays on {status.node} with all its data, because {reason}")
         raise ControlError(f"{status.node} still holds {' and '.join(held)}; see picluster logs {status.node}")

@@ -150,23 +150,19 @@ class Cluster(Agents):
     def _choose_default_node(self) -> str:
         """Return the node whose agent is asked when any agent will do. Raises ControlError if none answers.
 
-        Prefers the agent that knows most services, since those of 0.1.0 know none; then the one with most living voters;
-        then one that stores orders, and one that knows their owners.
+        Prefers the agent that knows most services; then the one with most living voters; then one that knows the owners of
+        orders.
         """
         snapshots = {name: status.cluster for name, status in self.fetch_statuses().items()}
         if not snapshots:
             raise ControlError(
                 f"no agent responds: {'; '.join(f'{name}: {why}' for name, why in self.silent_nodes.items())}"
             )
-        nodes_storing_orders = {
-            name for name, snapshot in snapshots.items() if any(node.order_storage for node in snapshot.nodes)
-        }
         return max(
             snapshots,
             key=lambda name: (
                 len(snapshots[name].services),
                 len(snapshots[name].quorum.alive),
-                name in nodes_storing_orders,
                 any(node.name == name and find_wire_support(node.version).stop_owners for node in snapshots[name].nodes),
             ),
         )
@@ -282,7 +278,7 @@ class Cluster(Agents):
             refusals = dict(_find_takeover_obstacles(status, self.inventory, going or ()))
             service = next((name for name, refusal in refusals.items() if refusal), None)
             if service is None:
-                return bool(refusals) and status.leaving is not None  # agents of 0.2.0 hand over as well when they stop
+                return bool(refusals)
         if going is None:
             raise ControlError(f"{refusals[str(service)]}. To continue without it: picluster services stop {service}")
         return False

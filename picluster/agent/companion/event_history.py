@@ -122,10 +122,7 @@ class EventHistory:
             self._queue.append((round(uptime_s() * 1e6), UNCLEAN_BOOT_EVENT))
 
     def receive_message(self, message: Mapping[str, Any]) -> None:
-        """Queue the new, important events in a message from the agent, which has one event or a list of past ones.
-
-        Events of an agent of 0.1.0 have no time, and are ignored.
-        """
+        """Queue the new, important events in a message from the agent, which has one event or a list of past ones."""
         past = message.get("past")
         for entry in past if isinstance(past, list) else [message]:
             if (

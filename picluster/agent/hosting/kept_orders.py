@@ -22,8 +22,8 @@ from picluster.core.model.services import OrderStorage, Service, ServiceOrder, S
 from picluster.core.stop_owners import StopOwner
 
 LONGEST_WAIT_NS = 10 * NS_PER_S
-"""How long a holder waits for the orders of voters. Some never send any: a gateway that breaks ties, an agent of 0.1.0, and
-one whose inventory has no services."""
+"""How long a holder waits for the orders of voters. Some never send any: a gateway that breaks ties, and a node whose
+inventory has no services."""
 STOP_SHOWS_NS = 30 * NS_PER_S
 """Within this time the executor reports a stop that it has begun. The unit stays active while its requests end."""
 

@@ -85,7 +85,7 @@ class AgentEnd:
         return self._send(request)
 
     def ask_together(self, requests: Sequence[Request]) -> None:
-        """Implements `picluster.core.interfaces.Executor`. Each is a datagram, which an executor of 0.7.0 can read."""
+        """Implements `picluster.core.interfaces.Executor`. Each request is a datagram."""
         self._apply_leases(requests)
         for request in requests:
             self._send(request)

@@ -101,7 +101,7 @@ def move_address(
     with suppress(PiclusterError):  # the answer to the move says more
         status = agents.fetch_status()
         is_there = status.node == to and address in list_held_addresses(status)
-        is_leaving = address in (status.leaving or {})
+        is_leaving = address in status.leaving
     if is_there and is_leaving:
         raise PiclusterError(f"{address} is currently moving off {to}. Try again when the move has finished")
     if not is_there:

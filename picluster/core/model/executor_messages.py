@@ -51,7 +51,7 @@ class Task:
     may_pause: bool = False
     """Whether it is paused, and not killed, when its lease is late (`picluster.services.rules.pauses`)."""
     app: str = ""
-    """The app that the service is a part of. An agent of 0.5.0 does not name it."""
+    """The app that the service is a part of."""
 
 
 @frozen_dataclass

@@ -1,7 +1,7 @@
 """The format of stored files, which they name where it is not the first: `format = 2` in TOML, `"format": 2` in JSON.
 
-So far all files have format 1, and none names it: agents of 0.1.0 refuse keys that they do not know. A program leaves a file
-of a later format as it is, and says who can read it. docs/reference/compatibility.md lists all stored files.
+So far all files have format 1, and none names it. A program leaves a file of a later format as it is, and says who can read
+it. docs/reference/compatibility.md lists all stored files.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ MOST_VOTERS = 7
 AUTO = "auto"
 """A placeholder for the name of the interface that carries the node's own address in the subnet."""
 FORMER_INTERFACE = "eth0"
-"""Release 0.1.0 put an address without a named interface on this one, whatever subnet it was in."""
+"""Where an address without a named interface goes if it lies in no subnet of the machine."""
 
 
 class Role(enum.Enum):

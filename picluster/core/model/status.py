@@ -21,8 +21,8 @@ class AgentStatus:
     """The digest of the files that the agent runs with."""
     not_believed: Mapping[str, int] = field(default_factory=dict, hash=False)
     """How many datagrams the agent has dropped, by reason."""
-    leaving: Mapping[str, str] | None = field(default=None, hash=False)
-    """The addresses that it is handing over, each with the progress of its data. None: agents of 0.2.0 do not tell."""
+    leaving: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The addresses that it is handing over, each with the progress of its data."""
     stayed: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The addresses whose last handover was cancelled, each with the reason."""
     companion: CompanionStatus | None = None
@@ -32,7 +32,7 @@ class AgentStatus:
 def read_status(answer: object) -> AgentStatus:
     """Parse an agent's JSON answer to a status request.
 
-    Raises ControlError if this version cannot read the answer. An agent of 0.1.0 sends fewer fields, which is valid.
+    Raises ControlError if this version cannot read the answer. Only `cluster` is required.
     """
     status = answer if isinstance(answer, Mapping) else {}
     dropped_counts = status.get("not_believed")
@@ -44,7 +44,7 @@ def read_status(answer: object) -> AgentStatus:
             {str(reason): int(count) for reason, count in dropped_counts.items()}
             if isinstance(dropped_counts, Mapping)
             else {},
-            dict(status["leaving"]) if "leaving" in status else None,
+            dict(status.get("leaving", {})),
             dict(status.get("stayed", {})),
             from_plain(CompanionStatus, status["companion"]) if status.get("companion") else None,
         )

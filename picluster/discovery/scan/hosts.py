@@ -120,7 +120,7 @@ def _drop_shared_addresses(hosts: Sequence[Host]) -> Iterator[Host]:
     """Yield the hosts, removing the addresses that several nodes announce from each agent that also has an IPv4 address of
     its own.
 
-    Agents up to 0.5.0 announce the bridge of their containers. Its address would join all Pis into one machine.
+    Such an address, like that of a bridge for containers, would join all Pis into one machine.
     """
     nodes_by_address: dict[str, set[tuple[str, str]]] = defaultdict(set)
     for host in hosts:

@@ -26,7 +26,7 @@ from picluster.errors import LabError
 from picluster.lab.booted import lab_client
 from picluster.lab.booted.hardware import PROFILES, Hardware, read_releases
 from picluster.lab.booted.stock_system import PASSWORD
-from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS, Stack
+from picluster.lab.cluster_files import FEWEST_PIS, MOST_PIS, Stack
 
 FRESH_LAB_INSTRUCTIONS = f"""
 Each has the host name raspberrypi and the user pi.
@@ -259,17 +259,10 @@ def describe_status(status: Mapping[str, Any]) -> str:
         lines.append("picluster is not running on any Pi, so there is no floating address")
     else:
         holder = status["answering"] or "nobody"
-        lines.append(
-            f"{holder} answers for {get_asked_address(status)}; two at once: {status['double_ms']:.0f} ms when asked"
-        )
+        lines.append(f"{holder} answers for {status['address']}; two at once: {status['double_ms']:.0f} ms when asked")
     if status.get("without_link"):
         lines.append(describe_ports(status["without_link"]))
     return "\n".join(lines)
-
-
-def get_asked_address(answer: Mapping[str, Any]) -> str:
-    """Return the address that the client asked. A lab that an earlier release has started names none."""
-    return str(answer.get("address", FLOATING["web"]))
 
 
 def describe_ports(without_link: list[str]) -> str:
@@ -284,7 +277,7 @@ def describe_outcome(outcome: Mapping[str, Any]) -> str:
     """Return a text that says who answered before and after an action, and how long the outage was. `outcome` is the
     daemon's answer to the action. The text has no figures if nobody answered at either time, or no Pi has power any
     more."""
-    address = get_asked_address(outcome)
+    address = outcome["address"]
     if not outcome["held"] and not outcome["then"]:
         return f"done; nobody answered for {address}, before or after"
     if not outcome["then"] and not outcome["lost"]:

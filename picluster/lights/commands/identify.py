@@ -50,10 +50,9 @@ def run(options: IdentifyOptions) -> int:
 
 
 def describe_blinking(name: str, seconds: float, answer: Mapping[str, Plain]) -> str:
-    """Return what the board does, by its agent's answer. Agents before 0.8.0 do not tell."""
+    """Return what the board does, by its agent's answer."""
     if answer.get("companion") is None:
-        why = "its companion is not reporting" if "companion" in answer else "its agent is too old to report it"
-        return f"{name} was asked to blink for {seconds:g} s, but has not confirmed: {why}"
+        return f"{name} was asked to blink for {seconds:g} s, but has not confirmed: its companion is not reporting"
     companion = from_plain(CompanionStatus, answer["companion"])
     failure = next((failure for failure in companion.failures if failure.part == LEDS_PART), None)
     if LEDS_PART in companion.working:

@@ -10,17 +10,14 @@ Events have to be passed in the order of time.
 
 from __future__ import annotations
 
-import re
-
 from picluster.core.model.events import EventKind
 from picluster.monitoring.history.events import EventRecord
+from picluster.monitoring.migrations import is_about_observer
 
 SAME_FACT_US = 30_000_000
 """Reports that come within this time of the first one are about the same fact."""
 STARTING_US = 10_000_000
 """How long after its start a node may still miss peers and the quorum, since it hears its peers one by one."""
-OBSERVER = re.compile(r"observer-[0-9a-f]{6}")
-"""Agents before 0.3.0 record each dashboard, and each command such as `status`, that comes or goes."""
 SEEN_BY_ALL = frozenset({EventKind.VACANT, EventKind.CONFLICT, EventKind.TWIN, EventKind.PEER_MOVED, EventKind.RECONFIGURED})
 
 
@@ -40,7 +37,7 @@ class EventFilter:
         an observer, and RELEASED or LEAVING events that name a node, are never news. An agent's start or stop always is, as
         are most kinds that only one node sees."""
         event = record.event
-        if OBSERVER.fullmatch(event.node):
+        if is_about_observer(event):
             return False
         match event.kind:
             case EventKind.STARTED | EventKind.STOPPED:

@@ -20,8 +20,7 @@ from dataclasses import dataclass, field
 from picluster.core.model.events import Event, EventKind, Severity
 
 HISTORY = "cat /var/lib/picluster-history/history.1.jsonl /var/lib/picluster-history/history.jsonl 2>/dev/null"
-"""The command that prints the events that a node keeps across reboots, in the journal's format. Nodes of 0.1.0 keep
-none."""
+"""The command that prints the events that a node keeps across reboots, in the journal's format."""
 
 JOURNAL = (
     "journalctl _SYSTEMD_UNIT=picluster.service _TRANSPORT=stdout --no-pager --quiet --all "
