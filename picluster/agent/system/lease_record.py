@@ -25,7 +25,7 @@ MOST_BYTES = 1 << 16
 
 
 def read_leases(path: str = PATH) -> Mapping[str, ServiceLease]:
-    """Return the last recorded lease of each service; none if there is no record, as under an agent of 0.5.0.
+    """Return the last recorded lease of each service; none if there is no record.
 
     Root reads this file of another user, so it follows no link, and waits for no pipe.
     """

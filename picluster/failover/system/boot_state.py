@@ -3,14 +3,13 @@ users: standby, maintenance and stopped services.
 
 Six files in the run directory:
 
-    longest-term    BOOT-ID TERM, the longest of all; agents of 0.1.0 only know this file
+    longest-term    BOOT-ID TERM, the longest of all
     terms           BOOT-ID, then a line `TERM ADDRESS` for each address with its own longer lease, and one without an
-                    address for all others. It is valid only if its longest term is the one in `longest-term`: else an
-                    older agent, which does not write this file, has granted since.
+                    address for all others. It is valid only if its longest term is the one in `longest-term`: else it
+                    is outdated, as after a crash between the two writes.
     standby         BOOT-ID
     service-orders  BOOT-ID, then a line `NUMBER stopped|started NAME` for each service that a user stopped or started
-    brief-stops     BOOT-ID, then those of these lines whose stop ends when all nodes are off. Agents before 0.6.0 do not
-                    write it, so their stops last after an upgrade.
+    brief-stops     BOOT-ID, then those of these lines whose stop ends when all nodes are off
     maintenance     BOOT-ID, then a line `NUMBER on|off SECOND NAME` for each node that a user put in maintenance or took
                     out of it, with the second of this boot; without a name for all nodes
 
