@@ -88,6 +88,8 @@ def main(order: CopyOrder) -> str | None:
     try:
         copy_files(order, enter_container(order.container))
     except (Failure, OSError, PiclusterError, tarfile.TarError) as error:
+        if isinstance(error, FileNotFoundError) and error.filename:
+            print(json.dumps(to_plain(CopySummary(is_missing=True))))
         return describe_error(error)
     except KeyboardInterrupt:
         return HAS_STOPPED
