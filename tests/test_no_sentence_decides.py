@@ -11,6 +11,9 @@ import pytest
 
 import picluster
 from picluster.core.conditions.reasons import SENTENCES
+from picluster.core.conditions.sites import EVERY_SITE
+from picluster.services.layers.places import REMOVAL
+from picluster.services.rehearsals.records import SETUP_ERROR_CAUSE
 
 ROOT = Path(picluster.__file__).parent
 READS_OLD_NOTES = "core/conditions/previous_release.py"
@@ -122,3 +125,54 @@ def test_no_decision_reads_a_sentence():
 )
 def test_such_a_decision_is_noticed(decision):
     assert offences(f'ONE_COPY = "one copy of its data"\ndef decide():\n    {decision}\n') == [3]
+
+
+NO_MESSAGES = {
+    *("Host key verification", "add chain ", "policy drop", "no space left", "not found"),
+    *("picluster doctor", ": picluster "),
+}
+"""Words of other programs, and command lines, that messages of ours have too."""
+
+
+def find_copied_words(sources):
+    """Each search for several words that another text of the sources has too, since rewording that one would break it.
+
+    A search by the name of a constant is safe, since the message is built from the same constant.
+    """
+    sought, texts = [], []
+    for name, source in sources.items():
+        tree = ast.parse(source)
+        found = [(line, node) for line, text, parts in searches(tree) for part in parts for node in list_literals(part)]
+        sought += [(f"{name}:{line}", node.value) for line, node in found if re.search(r"\S [a-z]{2}", node.value)]
+        skipped = {node for _, node in found} | {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
+        texts += [node.value for node in list_literals(tree) if node not in skipped]
+    everything = "\0".join(texts)
+    pieces = [text for text in texts if re.search(r"[a-z]{2} [a-z]+ [a-z]{2}", text)]
+    return {place: words for place, words in sought if words in everything or any(piece in words for piece in pieces)}
+
+
+def list_literals(tree):
+    return [node for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)]
+
+
+@pytest.mark.slow
+def test_no_search_has_a_copy_of_any_message():
+    sources = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in ROOT.rglob("*.py")}
+    del sources[READS_OLD_NOTES]
+    assert {place: words for place, words in find_copied_words(sources).items() if words not in NO_MESSAGES} == {}
+
+
+@pytest.mark.parametrize(
+    "decision",
+    ['"is too hot" in str(error)', 'why.endswith(" too hot")', 'why == "pi1: it is too hot"', 're.search("too hot", why)'],
+)
+def test_such_a_copy_is_noticed(decision):
+    assert list(find_copied_words({"one.py": 'raise Failure("it is too hot")', "other.py": decision})) == ["other.py:1"]
+    assert not find_copied_words({"one.py": '"""it is too hot"""', "other.py": decision})
+
+
+def test_words_that_are_stored_or_sent_and_then_compared_are_a_format():
+    """Show other words in their place if they are to be reworded."""
+    assert EVERY_SITE == "every site"
+    assert REMOVAL == " is removed from its layer"
+    assert SETUP_ERROR_CAUSE == "picluster could not set its rehearsal up; see journalctl --unit=picluster-rehearser there"

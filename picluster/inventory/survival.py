@@ -18,6 +18,7 @@ from picluster.inventory.apps import DataFolder, Weight, apps_of, explain_extern
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.images.late_saving import LateSaving, find_late_saving_of_service
 
+BEFORE_RESERVATIONS = ", but "
 APP_SURVIVES = "can fail over"
 ATTACHED_DEVICE = re.compile(r"/dev/(?:tty[A-Z]\w+|serial.*|hidraw\d+|usb/.+|bus/usb/\d+/\d+)")
 """Serial ports and single USB devices."""
@@ -116,7 +117,7 @@ def describe_survival(
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     reservations = [*_warn_of_written_shares(services), *_warn_of_device_folders(services)]
     reservations += [*find_app_needs(inventory, name).reservations, *([app.heaviest[1]] if app and app.heaviest else ())]
-    remark = f", but {'. Also, '.join(reservations)}" if reservations else ""
+    remark = BEFORE_RESERVATIONS + ". Also, ".join(reservations) if reservations else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{remark}."
 
 

@@ -90,13 +90,12 @@ def _read_strip(lights: Table, board: Board) -> Strip | None:
 
 def _check_pins_distinct(lights: Table, lamps: Iterable[Lamp], strip: Strip | None, button: int | None) -> None:
     """Add a mistake to `lights` for each GPIO pin that the lamps, the strip and the button name twice."""
-    wires = [(pin, colour.value) for lamp in lamps for colour, pin in lamp.items()]
-    wires += [(strip.data, "data"), (strip.clock, "clock")] if strip else []
-    wires += [(button, "the button")] if button is not None else []
+    wires = [(pin, colour.value, "pins") for lamp in lamps for colour, pin in lamp.items()]
+    wires += [(strip.data, "data", "pins"), (strip.clock, "clock", "pins")] if strip else []
+    wires += [(button, "the button", "button")] if button is not None else []
     wire_by_pin: dict[int, str] = {}
-    for pin, wire in wires:
+    for pin, wire, key in wires:
         if pin in wire_by_pin:
-            key = "button" if wire == "the button" else "pins"
             lights.add(key, f"GPIO {pin} is assigned to both {wire_by_pin[pin]} and {wire}", "Give each its own pin")
         wire_by_pin.setdefault(pin, wire)
 

@@ -54,6 +54,8 @@ from picluster.services.containers.option_reader import read_options
 from picluster.services.timers.inventory import read_timers
 from picluster.volumes.inventory import is_path
 
+NEEDS_SOCKET = " needs Docker's socket"
+"""Follows the name of a tool for Docker in the reason why it does not work."""
 DEFAULT_KEEP = "10 s"
 """The `keep` of an app without that key. Inventories rely on it, whatever `add` writes."""
 LEASE_MS = 3_000
@@ -344,7 +346,7 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
 def explain_docker_tool(image: str) -> str:
     """Return why the image is of no use on the Pis and what does its job, or "" unless it is a known tool for Docker."""
     instead = find_known_image(image).instead
-    return instead and f"{program_of(image)} needs Docker's socket, which nodes do not have. Instead, use {instead}"
+    return instead and f"{program_of(image)}{NEEDS_SOCKET}, which nodes do not have. Instead, use {instead}"
 
 
 def build_address_keys(app: Mapping[str, Any]) -> dict[str, Any]:

@@ -51,6 +51,8 @@ class ConversionNotes:
         """Keys that need no place in an inventory."""
         self._value_count = 0
         self._character_count = 0
+        self._required_errors: set[str] = set()
+        """The mistakes which say that a required variable has no value."""
         self._unset_variables: dict[str, str] = {}
         """The name of a variable without a value, by the key that uses it."""
 
@@ -86,6 +88,7 @@ class ConversionNotes:
             interpolated = interpolate_variables(text, self.variables, unset_names)
         except RequiredError as error:
             self.add_mistake(path, str(error), self._advise_on_unset_variable(error.name))
+            self._required_errors.add(str(error))
             return ""
         except ValueError as error:
             self.add_mistake(path, "its variables cannot be read", str(error))
@@ -135,7 +138,7 @@ class ConversionNotes:
                     mistake, wrong=f"{name} has no value", fix=self._advise_on_unset_variable(name)
                 )
             elif (mistake.key, "") not in distinct_mistakes:
-                distinct_mistakes[mistake.key, "" if mistake.wrong.endswith(" has no value") else mistake.wrong] = mistake
+                distinct_mistakes[mistake.key, "" if mistake.wrong in self._required_errors else mistake.wrong] = mistake
         if distinct_mistakes:
             raise InventoryError(sorted(distinct_mistakes.values(), key=lambda mistake: mistake.line or 0))
 

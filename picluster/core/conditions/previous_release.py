@@ -1,6 +1,6 @@
-"""The sentences in which agents of 0.9.0 report on their node, in heartbeats and in their status, and by which they decide.
+"""The sentences that nodes with 0.9.0 send in place of codes, as in heartbeats, and by which their agents decide.
 
-They are a format, so they stay as they are when `SENTENCES` is reworded. This is the only place where sentences are read.
+They are a format, so they stay as they are when a message is reworded. This is the only place where sentences are read.
 """
 
 from __future__ import annotations
@@ -68,3 +68,8 @@ def parse_sentence(sentence: str) -> Reason:
     """Return the reason that a sentence stands for. An unknown sentence gets the code `OTHER`."""
     matches = ((code, re.fullmatch(pattern, sentence, re.DOTALL)) for code, pattern in _PATTERNS.items())
     return next((Reason(code, match.groups("?")) for code, match in matches if match), Reason(Code.OTHER, (sentence,)))
+
+
+def says_path_is_missing(error: str) -> bool:
+    """Return whether a node's error in a copy from a container says that the path does not exist."""
+    return "Check the path; container paths start at /" in error

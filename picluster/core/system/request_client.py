@@ -51,7 +51,7 @@ class RequestClient:
         for line in self._exchange_lines(json.dumps(dict(request)).encode() + b"\n", timeout_s, time.monotonic() + start_s):
             yield self._parse_answer(line, needs_ok=is_first and self._confirms)
             is_first = False
-        raise self._error(f"the {self._name} closed the connection")
+        raise self._error(f"the {self._name} closed the connection") from ConnectionResetError()
 
     def _exchange_lines(self, request: bytes, timeout_s: float, connect_deadline_s: float) -> Generator[bytes, None, None]:
         """Connect, send the request, and yield the lines that the daemon sends back. Socket errors become errors with

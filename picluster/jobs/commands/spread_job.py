@@ -16,7 +16,7 @@ from picluster.jobs.settings import JobSettings
 from picluster.jobs.sources import Task
 from picluster.jobs.speed import estimate_speed_up
 from picluster.jobs.system.finished_pieces import Record
-from picluster.jobs.system.node_pool import NodePool
+from picluster.jobs.system.node_pool import NOT_INSTALLED, NodePool
 from picluster.jobs.system.parallel import Parallel
 from picluster.jobs.system.runs import Runs
 
@@ -181,7 +181,7 @@ def choose_view(*, in_json: bool) -> View:
 
 def suggest_remedy(obstacles: str) -> str:
     """Return a line of advice for a missing program or a refused login, or an empty string for other obstacles."""
-    if "not installed" in obstacles:
+    if NOT_INSTALLED in obstacles:
         return '\nadd its package to packages = ["…"] under [system] in the inventory, then run: picluster up'
     if "Permission denied" in obstacles or "Host key verification" in obstacles:
         return "\nset the nodes up first; run: picluster up"

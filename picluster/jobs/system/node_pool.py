@@ -14,6 +14,7 @@ from picluster.jobs.slots import CONNECTING, count_requested_slots, decide_slots
 from picluster.jobs.speed import Share
 from picluster.jobs.system.connection import Connection
 
+NOT_INSTALLED = "not installed"
 RECONNECT_INTERVAL_S = 3.0
 """The pause between two attempts to reach a node."""
 POLL_INTERVAL_S = 0.1
@@ -51,7 +52,7 @@ class Member:
         if self.connection is None:
             return 0, self.problem
         if self.told["missing"]:
-            return 0, f"{' and '.join(self.told['missing'])}: not installed"
+            return 0, f"{' and '.join(self.told['missing'])}: {NOT_INSTALLED}"
         return decide_slots(self.told["cores"], jobs, self.told.get("temperature_c"), self.told.get("holds", ()))
 
     def busy_fraction(self, jobs: str) -> float:

@@ -23,8 +23,7 @@ class _ReplicatorError(Exception):
     @property
     def is_restart(self) -> bool:
         """Whether the replicator has ended before its answer, and so has refused nothing."""
-        is_reset = isinstance(self.__cause__, ConnectionResetError | BrokenPipeError)
-        return is_reset or str(self) == "the replicator closed the connection"
+        return isinstance(self.__cause__, ConnectionResetError | BrokenPipeError)
 
 
 def _ask_replicator(start_s: float, **request: str) -> str:

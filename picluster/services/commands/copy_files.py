@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.core.conditions.previous_release import says_path_is_missing
 from picluster.core.console.command import Command
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_lines, show_message
@@ -148,6 +149,10 @@ def _download(session: Session, node: Node, request: CopyRequest, options: CopyF
         show_message(summary.warning)
 
 
+class MissingPathError(PiclusterError):
+    """The path of a copy does not exist in the container."""
+
+
 def send_copy_request(
     session: Session, node: Node, request: CopyRequest, write: Callable[[bytes], object] | None = None
 ) -> CopySummary:
@@ -179,7 +184,8 @@ def send_copy_request(
     if any("No module named" in line and "picluster" in line for line in error_lines):
         raise PiclusterError(f"{node.name} runs an older release that cannot do this copy. Run picluster upgrade")
     reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or WAS_KILLED
-    raise PiclusterError(f"the copy failed on {node.name}: {reason}")
+    is_missing = any(summary.is_missing for summary in summaries) or says_path_is_missing(reason)
+    raise (MissingPathError if is_missing else PiclusterError)(f"the copy failed on {node.name}: {reason}")
 
 
 COMMAND = Command(CopyFilesOptions, run, only_looks=True)

@@ -13,7 +13,6 @@ Exit code 0: done; 1: saved, but the service is not running; 2: nothing was save
 
 from __future__ import annotations
 
-import errno
 import io
 import sys
 import tarfile
@@ -37,9 +36,9 @@ from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, open_session
-from picluster.services.commands.copy_files import send_copy_request
+from picluster.services.commands.copy_files import MissingPathError, send_copy_request
 from picluster.services.commands.running_container import ContainerAccess, choose_service, is_container_up, reach_container
-from picluster.services.files.messages import FIXES, CopyOrder
+from picluster.services.files.messages import CopyOrder
 from picluster.services.files.requests import CopyRequest, UploadFiles
 from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.health.readiness_wait import fetch_last_lines
@@ -170,10 +169,8 @@ class LayerFile:
         too_large = f"{self._order.path} is not a regular file of at most {MOST_BYTES // 1024} KiB. Use picluster cp"
         try:
             self._send(CopyRequest(self._order, self._is_running), receive)
-        except PiclusterError as error:
-            if FIXES[errno.ENOENT] in str(error):
-                return None
-            raise
+        except MissingPathError:
+            return None
         archive.seek(0)
         with tarfile.open(fileobj=archive) as files:
             entry = files.getmembers()[0]

@@ -36,6 +36,8 @@ class CopySummary:
     """The path of the copy."""
     is_temporary: bool = False
     """Whether the copy is in no volume, and so ends with the container."""
+    is_missing: bool = False
+    """Whether the copy has failed because a path does not exist."""
 
 
 def describe_error(error: Exception) -> str:

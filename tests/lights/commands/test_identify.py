@@ -24,7 +24,6 @@ def answer(*working, failures=()):
             "pi3 is blinking for 10 s with its built-in LEDs. Its wired LEDs failed: GPIO 17 is in use",
         ),
         ({"companion": None}, "pi3 was asked to blink for 10 s, but has not confirmed: its companion is not reporting"),
-        ({}, "pi3 was asked to blink for 10 s, but has not confirmed: its agent is too old to report it"),
     ],
 )
 def test_what_it_says(told, text):

@@ -3,6 +3,7 @@
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,7 +12,10 @@ from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumV
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
+from picluster.services.commands.copy_files import MissingPathError, send_copy_request
 from picluster.services.commands.edit import edit_volume_file
+from picluster.services.files.messages import CopyOrder
+from picluster.services.files.requests import CopyRequest
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.volume_files import VolumeFiles, locate_volume_file
 from tests.controller.shells import Answering, ChildShell, Heard, agents_of
@@ -94,6 +98,25 @@ def test_no_link_is_followed(node, files, path):
     with pytest.raises(PiclusterError, match=r"symbolic link|Not a directory"):
         edit_volume_file(files, locate_volume_file(APP, path), b"new")
     assert outside.read_text() == "secret"
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_missing"),
+    [
+        (('{"is_missing": true}', "/a: in any words"), True),
+        (("/a: No such file or directory. Check the path; container paths start at /",), True),
+        (("/a: Permission denied",), False),
+    ],
+    ids=["code", "0.9.0", "another failure"],
+)
+def test_a_node_tells_that_a_path_is_missing(node, lines, is_missing):
+    request = CopyRequest(CopyOrder("app", "/a", is_upload=False), True)
+    with (
+        NodePool(lambda _node: ChildShell(node, lambda _line, _root: (1, lines)), Heard().prompts()) as pool,
+        pytest.raises(PiclusterError, match=lines[-1]) as failure,
+    ):
+        send_copy_request(SimpleNamespace(pool=pool), INVENTORY.nodes[0], request)
+    assert isinstance(failure.value, MissingPathError) is is_missing
 
 
 class Failed:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from picluster.apps.commands.app_notes import find_new_warnings
 from picluster.apps.commands.planned_app import PlannedApp
 from picluster.apps.commands.shared_notes import GroupedNotes
+from picluster.apps.compose.app_sections import NEEDS_SOCKET
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
@@ -15,7 +16,13 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.layout import format_table
 from picluster.inventory.apps import services_named
 from picluster.inventory.images.known_images import find_known_image
-from picluster.inventory.survival import APP_SURVIVES, can_survive_node_failure, describe_survival, find_loss_s
+from picluster.inventory.survival import (
+    APP_SURVIVES,
+    BEFORE_RESERVATIONS,
+    can_survive_node_failure,
+    describe_survival,
+    find_loss_s,
+)
 
 MOST_NAMES = 5
 
@@ -68,7 +75,7 @@ def _list_paragraphs(proposal: Proposal, *, verbose: bool) -> Iterator[list[str]
 
 def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
     """Return the table's text for a project that becomes no app: why it stays, or that sites replace this proxy."""
-    program, needs_socket, _ = candidate.why_not.partition(" needs Docker's socket")
+    program, needs_socket, _ = candidate.why_not.partition(NEEDS_SOCKET)
     if not needs_socket or find_known_image(program).instead != "sites":
         return f"stays: {candidate.why_not}"
     if any(
@@ -92,7 +99,7 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     verdict = _describe_survival(app.name, proposal)
     if not _can_survive(app.name, proposal):
         facts.append(verdict)
-    elif reservation := verdict.partition(", but ")[2]:
+    elif reservation := verdict.partition(BEFORE_RESERVATIONS)[2]:
         facts.append(f"but {reservation}")
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
