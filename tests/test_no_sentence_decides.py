@@ -142,7 +142,8 @@ def find_copied_words(sources):
     sought, texts = [], []
     for name, source in sources.items():
         tree = ast.parse(source)
-        found = [(line, node) for line, text, parts in searches(tree) for part in parts for node in list_literals(part)]
+        parts = [(line, part) for line, _, parts in searches(tree) for part in parts if not isinstance(part, ast.Call)]
+        found = [(line, node) for line, part in parts for node in list_literals(part)]
         sought += [(f"{name}:{line}", node.value) for line, node in found if re.search(r"\S [a-z]{2}", node.value)]
         skipped = {node for _, node in found} | {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
         texts += [node.value for node in list_literals(tree) if node not in skipped]

@@ -1,4 +1,4 @@
-"""The notes of 0.9.0. `tests/agent/test_previous_release.py` has its agents read and write them."""
+"""The notes of 0.9.0. `tests/agent/cases/test_previous_release.py` has its agents read and write them."""
 
 import pytest
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.volume_notes import format_opening_note
 from picluster.services.rules.start_blockers import Obstacles
@@ -53,7 +54,7 @@ def test_a_refusal_ends_with_the_lack_that_explains_it(refused_ago_s, cause):
         ([], None, False),
         ([format_opening_note(ago(0.9))], None, False),
         ([format_opening_note(ago(1))], None, True),
-        ([format_opening_note(ago(0)), format_opening_note(ago(5), str(ELSEWHERE))], ELSEWHERE, True),
+        ([format_opening_note(ago(0)), format_opening_note(ago(5), encode_reasons(ELSEWHERE))], ELSEWHERE, True),
         ([refusal(5)], None, True),
     ],
 )
