@@ -96,9 +96,13 @@ class TextFile:
     def _build_diff(self, file: FileFact | None) -> str:
         """Return the diff from the node's file to the wanted content. It is empty if the file is secret, or its present
         content is unknown."""
-        if self.secret or (file is not None and file.content is None):
+        if self.secret or (file is not None and (file.content is None or not self.may_show(file.content))):
             return ""
         return build_unified_diff(self.path, b"" if file is None else file.content or b"", self.content)
+
+    def may_show(self, installed: bytes) -> bool:  # noqa: ARG002  subclasses use it
+        """Tell whether a diff may show the content that the node has now."""
+        return True
 
 
 @frozen_dataclass

@@ -13,9 +13,12 @@ from functools import lru_cache
 
 from picluster.agent.configuration import list_fixed_settings
 from picluster.agent.install import companion, sudo_rules
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import ORDERS_DIR
+from picluster.core.private_values import HIDDEN, Hider, replace_in_section
 from picluster.core.texts.amounts import join_with_and
 from picluster.features import load_feature_parts
+from picluster.provision.facts import FileFact
 from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import AbsentFile, Directory, Link, Resource, TextFile, build_managed_file
@@ -37,6 +40,30 @@ DIGEST_LENGTH = 12
 """Length of the digest in the name of the software's directory."""
 FRESH = "/etc/avahi/services/picluster-fresh.service"
 """The service file that the first boot of a card writes (`images/announce.sh`)."""
+
+
+@frozen_dataclass
+class _InventoryFile(TextFile):
+    def _build_diff(self, file: FileFact | None) -> str:
+        """Until a full `up`, the services that a plan takes from the Pis may be as picluster 0.9.0 has stored them."""
+        return "" if _has_variables(self.content) else TextFile._build_diff(self, file)
+
+    def may_show(self, installed: bytes) -> bool:
+        """An inventory of picluster 0.9.0 or earlier has the values of its containers."""
+        hides_more = HIDDEN.encode() in self.content and HIDDEN.encode() not in installed
+        return not (_has_variables(installed) or (hides_more and b"\napp = " in installed))
+
+
+@lru_cache(maxsize=8)
+def _has_variables(inventory: bytes) -> bool:
+    """What cannot be read may have some."""
+    hider = Hider()
+    try:
+        for section in tomllib.loads(inventory.decode()).get("services", {}).values():
+            replace_in_section(section, hider)
+    except (ValueError, AttributeError, TypeError):
+        return True
+    return bool(hider.values)
 
 
 def resources(context: NodeContext) -> Iterator[Resource]:
@@ -89,7 +116,7 @@ def build_configuration_files(context: NodeContext) -> tuple[TextFile, TextFile,
     """Return the node's agent.toml, cluster.toml and cluster.key, which `picluster.agent.configuration` reads."""
     return (
         build_managed_file(PART, f"{CONFIGURATION}/agent.toml", f'node = "{context.node.name}"\n'),
-        TextFile(PART, INVENTORY, context.material.inventory_text, meaning=_describe_address_changes(context)),
+        _InventoryFile(PART, INVENTORY, context.material.inventory_text, meaning=_describe_address_changes(context)),
         TextFile(
             PART,
             f"{CONFIGURATION}/cluster.key",

@@ -13,9 +13,9 @@ SHORT_LEASE = "lease_ms = 3_000                     # fails over one second soon
 
 
 def format_app_sections(app: AppSource) -> str:
-    """Return the TOML text of the address, volume and services that an app stands for."""
+    """Return the TOML text of the address, volume and services that an app stands for, without private values."""
     sections = [write_section(path, values) for path, values in app.other_sections.items()]
-    return "\n".join([*sections, *map(write_spec, app.specs)])
+    return "\n".join([*sections, *(write_spec(spec, hides_values=True) for spec in app.specs)])
 
 
 def format_imported_sections(

@@ -21,6 +21,7 @@ from picluster.apps.compose.health_check import read_health_check
 from picluster.apps.compose.mounts import read_mounts
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.ports import read_ports
+from picluster.apps.compose.private_settings import list_private_settings
 from picluster.apps.compose.resources import read_resources
 from picluster.apps.compose.section import Reasons, Section
 from picluster.apps.compose.start_order import read_lifecycle
@@ -131,6 +132,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     draft.container = _replace_addresses(draft.container, stack.new_addresses)
     if stack.target.is_app:
         _hide_passwords(section, draft, stack)
+        draft.container = replace(draft.container, private_settings=tuple(list_private_settings(section, draft, stack)))
     _note_database_without_volume(section, draft, stack)
     section.skip("volumes_from")  # it is handled after all services are read
     _note_unread_labels(section, draft)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from picluster.controller.edits.findings import Finding, Notice, RenamedContainer
-from picluster.controller.edits.holdings import DataLocation, EditSituation, collect_used_volumes
+from picluster.controller.edits.holdings import DataLocation, EditSituation, collect_used_volumes, find_newest_values
 from picluster.controller.edits.renames import MountedFolder, find_replaced_services
 from picluster.controller.edits.volume_migrations import judge_incoming_folder
 from picluster.core.model.services import Service
 from picluster.provision.plan import Refusal
+from picluster.services.containers.private_values import reveal_service
 from picluster.services.layers.places import LAYER_FOLDERS
 
 
@@ -43,7 +44,8 @@ def judge_layers(
                 continue
             yield from findings
         if new.name != old.name:
-            yield _describe_renamed_layer(old, new)
+            values = find_newest_values(situation.seen.values()).get(old.name, {})
+            yield _describe_renamed_layer(reveal_service(old, values), new)
 
 
 def _plan_copy(

@@ -397,6 +397,8 @@ class Container:
 
     secret_options: tuple[str, ...] = ()
     """A `SECRET_WORD` for each entry point, label or annotation that has a password."""
+    private_settings: tuple[str, ...] = ()
+    """What has a value from `.env` or an `env_file`: keys of `picluster.core.private_values`, and paths of its `files`."""
     unknown_options: tuple[PodmanOption, ...] = ()
     """Options for which there is no field, or whose value cannot be read. Podman gets them as they are."""
     spelling: Spelling = field(default=Spelling(), compare=False, repr=False)

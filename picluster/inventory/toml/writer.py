@@ -35,21 +35,22 @@ def write_section(path: KeyPath, keys: Mapping[str, object]) -> str:
         other_keys = {key: value for key, value in keys.items() if key != "environment"}
         return write_section(path, other_keys) + write_section((*path, "environment"), variables)
     heading = f"[{'.'.join(map(_format_key, path))}]\n" if path else ""
-    return heading + "".join(f"{_format_key(key)} = {_format_value(value)}\n" for key, value in keys.items())
+    return heading + "".join(f"{_format_key(key)} = {format_value(value)}\n" for key, value in keys.items())
 
 
-def _format_value(value: object) -> str:
-    """Return a value as TOML text: a table inline, and a long list with a line for each item."""
+def format_value(value: object, *, is_one_line: bool = False) -> str:
+    """Return a value as TOML text: a table inline, and by default a long list with a line for each item."""
     if isinstance(value, str):
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     if isinstance(value, Mapping):
-        return f"{{ {', '.join(f'{_format_key(name)} = {_format_value(item)}' for name, item in value.items())} }}"
+        pairs = (f"{_format_key(name)} = {format_value(item, is_one_line=is_one_line)}" for name, item in value.items())
+        return f"{{ {', '.join(pairs)} }}"
     if not isinstance(value, list | tuple):
         return str(value).lower()
-    items = [_format_value(item) for item in value]
+    items = [format_value(item) for item in value]
     line = f"[{', '.join(items)}]"
-    return line if len(line) <= WIDEST_LIST else "".join(["[\n", *(f"    {item},\n" for item in items), "]"])
+    return line if is_one_line or len(line) <= WIDEST_LIST else "".join(["[\n", *(f"    {item},\n" for item in items), "]"])
 
 
 def _format_key(name: str) -> str:
-    return name if BARE_KEY.fullmatch(name) else _format_value(name)
+    return name if BARE_KEY.fullmatch(name) else format_value(name)

@@ -12,6 +12,7 @@ from functools import lru_cache
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import IMAGES, WORDS_FILE, Container, container_unit_name, health_file, list_mount_units
 from picluster.core.model.services import STOP_S, RunMode, Service
+from picluster.core.private_values import LAYER, hide_keys
 from picluster.core.unit_steps import format_runtime_command
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
@@ -24,7 +25,8 @@ from picluster.services.containers.container_mounts import list_preparations, pl
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import build_limit_settings, compute_cpu_percent
 from picluster.services.containers.podman_command import build_podman_command
-from picluster.services.containers.unit_settings import UnitSettings, format_settings_lines
+from picluster.services.containers.private_values import collect_values, values_path
+from picluster.services.containers.unit_settings import UnitSettings, format_settings_lines, replace_in_settings
 from picluster.services.firewall.containers import get_proxy_address, list_private_ports
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
@@ -169,12 +171,17 @@ def build_unit(
     declared: Sequence[str] = (),
     health: Sequence[str] = (),
     log: str = "",
+    values_file: str = "",
 ) -> UnitFile:
     """Return the systemd unit that runs the container.
 
     Its image declares volumes at the paths `declared`, and has the health check `health`. `log` is a file that takes the
-    output in place of the service's log.
+    output in place of the service's log. `values_file` has the container's private values, if not the service's own file.
     """
+    runtime_settings = _build_runtime_settings(service, container, image_id, declared, health, log)
+    if (values := collect_values(container)) or values_file:
+        runtime_settings = replace_in_settings(runtime_settings, hide_keys({*values, LAYER}))
+        runtime_settings = runtime_settings._replace(values_file=values_file or values_path(service.name))
     docker_settings = docker_defaults.list_docker_unit_settings(container) if container.like_docker else ()
     runs_everywhere = service.run is RunMode.EVERYWHERE
     relations = (
@@ -202,7 +209,7 @@ def build_unit(
         f"ExecStart={format_runtime_command('start', service.name)}",
         f"ExecStop={format_runtime_command('stop', service.name)}",
         f"ExecStopPost=-{format_runtime_command('clean-up', service.name)}",
-        *format_settings_lines(_build_runtime_settings(service, container, image_id, declared, health, log)),
+        *format_settings_lines(runtime_settings),
         f"Restart={'no' if container.oneshot or service.restart else 'always'}",
         f"TimeoutStartSec={format_start_timeout(service)}",
         f"TimeoutStopSec={service.stop_s}",

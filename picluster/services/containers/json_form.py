@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from picluster.core.model.containers import Container
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.services import Service
+from picluster.core.private_values import HIDDEN
 from picluster.services.containers.podman_command import spell_options
+from picluster.services.containers.private_values import replace_in_container
 
 
 def export_container(container: Container) -> dict[str, Plain]:
-    """Return the container as `picluster inventory --export` shows it."""
+    """Return the container as `picluster inventory --export` shows it: without the values from `.env` and `env_file`."""
+
+    def hide(key: str, words: Sequence[str]) -> Sequence[str]:
+        is_private = not {key, key.partition(" ")[0]}.isdisjoint(container.private_settings)
+        return [HIDDEN] if is_private and any(words) else words
+
+    return _collect_fields(replace_in_container(container, hide))
+
+
+def _collect_fields(container: Container) -> dict[str, Plain]:
     fields = {
         "image": container.image,
         "command": container.command,
@@ -38,7 +51,7 @@ def collect_version_settings(service: Service) -> object:
     container = service.container
     if container is None:
         return []
-    fields = export_container(container)
+    fields = _collect_fields(container)
     settings = [(name, value) for name, value in fields.items() if value and name not in ("image", "implied_hosts")]
     devices = tuple(path for path in service.devices if path not in container.implied_devices)
     return settings and (settings, to_plain(service.ports), devices)

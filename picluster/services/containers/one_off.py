@@ -127,6 +127,7 @@ class OneOffPlan:
             seeds=() if self.is_container_running else settings.seeds,
             preparations=self._choose_preparations(settings.preparations),
             database_logs=() if self.is_container_running else settings.database_logs,
+            values_file=settings.values_file,
         )
 
     def _choose_preparations(self, preparations: Sequence[Sequence[str]]) -> Sequence[Sequence[str]]:

@@ -10,6 +10,8 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from picluster.core.private_values import LAYER, Replacement, replace_in_options
+
 SETTING = "StandardInputText="
 
 
@@ -45,6 +47,22 @@ class UnitSettings(NamedTuple):
     cpu_percent: int = 0
     database_logs: Sequence[Sequence[str]] = ()
     """Each is a mount that may be an SQLite database, and the path of its log without the suffix."""
+    values_file: str = ""
+    """The file with the values that the other settings hide (`picluster.core.private_values`)."""
+
+
+def replace_in_settings(settings: UnitSettings, replace: Replacement) -> UnitSettings:
+    """Return the settings with other private values."""
+    position = settings.podman.index(settings.image)
+    options = replace_in_options(settings.podman[:position], replace)
+    return settings._replace(
+        podman=[*options, settings.image, *replace("command", settings.podman[position + 1 :])],
+        ready=replace("ready", settings.ready),
+        health=replace("check", settings.health),
+        preparations=[
+            [*words[:2], *replace(LAYER, words[2:])] if words[0] == "layer" else words for words in settings.preparations
+        ],
+    )
 
 
 def format_settings_lines(settings: UnitSettings) -> Iterator[str]:

@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, mounted_file_path
 from picluster.core.model.services import RunMode, Service
+from picluster.core.private_values import format_values
 from picluster.provision.node_context import NodeContext, NodeImage, SourceFile, list_planned_services
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.services.containers.install import (
@@ -17,6 +19,7 @@ from picluster.services.containers.install import (
     format_container_unit,
     unit_path,
 )
+from picluster.services.containers.private_values import collect_values, values_path
 from picluster.services.install.service_files import seed_name
 from picluster.services.install.service_resources import (
     ServiceFile,
@@ -28,6 +31,13 @@ from picluster.volumes.install import disk_formatting
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
 
 PART = "services"
+
+
+@frozen_dataclass
+class _ContainerUnit(ServiceFile):
+    def may_show(self, installed: bytes) -> bool:
+        """The units of picluster 0.9.0 and earlier have the values of their containers."""
+        return b'"values_file"' in installed or not (b'"values_file"' in self.content or b"--env=" in installed)
 
 
 class NodeServices:
@@ -144,7 +154,8 @@ def _build_files(context: NodeContext, service: Service) -> tuple[ServiceFile, .
     contents = context.material.service_files
     secrets = context.material.service_secrets
     secret_mode = 0o444 if service.container else 0o600
-    files = [(path, contents[source].content, contents[source].mode, False) for path, source in service.files]
+    private = service.container.private_settings if service.container else ()
+    files = [(path, contents[source].content, contents[source].mode, path in private) for path, source in service.files]
     files += [(path, secrets[name], secret_mode, True) for path, name in service.secrets]
     entries = [(find_node_path(service, path), content, mode, secret) for path, content, mode, secret in files]
     entries += [(path, text.encode(), 0o644, False) for path, text in service.generated_files]
@@ -152,12 +163,16 @@ def _build_files(context: NodeContext, service: Service) -> tuple[ServiceFile, .
     entries += [(path, piece, 0o600, True) for path, piece in list_seed_pieces(context, service)]
     image = find_image(service, context)
     if service.container and isinstance(image, NodeImage):
+        if values := collect_values(service.container):
+            entries.append((values_path(service.name), format_values(values), 0o600, True))
         unit = format_container_unit(service, service.container, image.number, image.volumes, image.health)
         entries.insert(0, (unit_path(service), unit.encode(), 0o644, False))
         if service.container.like_docker:
             entries.insert(1, (release_path(service.unit), image.release.encode(), 0o644, False))
     everywhere = service.run is RunMode.EVERYWHERE
     return tuple(
-        ServiceFile(PART, path, content, mode, secret=secret, unit=service.unit, everywhere=everywhere)
+        (_ContainerUnit if service.container and path == unit_path(service) else ServiceFile)(
+            PART, path, content, mode, secret=secret, unit=service.unit, everywhere=everywhere
+        )
         for path, content, mode, secret in entries
     )

@@ -17,11 +17,13 @@ from picluster.core.model.services import Service
 from picluster.core.portable.host import WINDOWS
 from picluster.core.portable.node_files import convert_text_for_linux, is_executable
 from picluster.core.portable.permissions import is_private, suggest_make_private_command
+from picluster.core.private_values import HIDDEN
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import SourceFile
 from picluster.provision.secrets import Secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
+from picluster.services.containers.private_values import has_hidden_values
 from picluster.services.install.seed_archives import pack_seed_archive
 
 Value = TypeVar("Value")
@@ -82,7 +84,7 @@ def _read_with_mistakes(
 ) -> tuple[ServiceFiles, list[Mistake]]:
     mistakes = [
         Mistake(str(path), None, f"services.{name}", problem, fix)
-        for name, problem, fix in _find_path_conflicts(inventory.services)
+        for name, problem, fix in (*_find_path_conflicts(inventory.services), *_find_missing_values(inventory.services))
     ]
 
     def try_read(service: Service, key: str, name: str, reader: Callable[[str], Value]) -> dict[str, Value]:
@@ -176,6 +178,14 @@ def _read_small_file(path: Path) -> tuple[bytes, int]:
         return path.read_bytes(), status.st_mode
     except OSError as error:
         raise _UnusableFileError(f"{path} cannot be read: {error.strerror}", "Create it, or specify another file") from error
+
+
+def _find_missing_values(services: tuple[Service, ...]) -> Iterator[tuple[str, str, str]]:
+    """Yield service name, problem and fix for each container that would get a placeholder for a value."""
+    for service in services:
+        if has_hidden_values(service.container):
+            problem = f"one of its values is {HIDDEN}, as in the inventory of a node"
+            yield service.name, problem, "Write the real value into the inventory, or turn on a Pi that has the service"
 
 
 def _find_path_conflicts(services: tuple[Service, ...]) -> Iterator[tuple[str, str, str]]:

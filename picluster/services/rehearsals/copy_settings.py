@@ -28,7 +28,7 @@ CONTAINER_FIELDS = (
     *("image", "command", "entrypoint", "secret_options", "environment", "environment_files", "unset_variables"),
     *("user", "groups", "working_directory", "time_zone", "stop_signal", "has_init", "has_terminal", "keeps_input_open"),
     *("tmpfs", "shares", "image_volume_mode", "shared_memory_mb", "dropped_capabilities", "limits", "ulimits"),
-    *("ready", "oneshot", "health", "podman_health", "like_docker"),
+    *("ready", "oneshot", "health", "podman_health", "like_docker", "private_settings"),
 )
 NETWORK_FIELDS = ("hostname", "hosts", "implied_hosts", "dns_servers", "dns_search", "dns_options")
 CAPABILITIES = (

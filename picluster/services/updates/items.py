@@ -7,6 +7,7 @@ from dataclasses import field
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, SEEDS, container_unit_name, is_within
+from picluster.core.private_values import VALUES_FILE
 
 UNITS = "/etc/systemd/system"
 
@@ -57,8 +58,10 @@ def belongs_to_containers(item: Item, services: Collection[str]) -> bool:
 
 
 def is_owner_file(item: Item) -> bool:
-    """Tell whether the item is a file that the owner has given, unlike the unit of a container."""
-    return isinstance(item, FileItem) and not item.path.startswith(f"{UNITS}/container-")
+    """Tell whether the item is a file that the owner has given, unlike the unit of a container and its values."""
+    if not isinstance(item, FileItem):
+        return False
+    return not (item.path.startswith(f"{UNITS}/container-") or item.path.endswith(VALUES_FILE.partition("{}")[2]))
 
 
 def serialize_item(item: Item) -> str:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.containers import Container
 from picluster.core.model.inventory import MAX_INVENTORY_BYTES
 from picluster.core.model.services import Service
 from picluster.inventory.groups import ServiceGroup, group_services_by_data
@@ -17,6 +18,7 @@ from picluster.provision.plan import Change, ChangeTarget, NodePlan, TargetKind
 from picluster.provision.steps import ChangeUnit
 from picluster.provision.versions import VersionChange
 from picluster.services.containers.install import unit_path
+from picluster.services.containers.private_values import make_hider, replace_in_container, values_path
 from picluster.services.updates.deployment import Deployment, HeldInventory
 from picluster.services.updates.items import is_container_file
 from picluster.services.updates.node_paths import release_path
@@ -114,6 +116,7 @@ def _list_targets(service: Service, version: VersionChange) -> Iterator[ChangeTa
         yield ChangeTarget(TargetKind.IMAGE, service.name)
         yield ChangeTarget(TargetKind.FILE, unit_path(service))
         yield ChangeTarget(TargetKind.FILE, release_path(service.unit))
+        yield ChangeTarget(TargetKind.FILE, values_path(service.name))
 
 
 def _drop_skipped_updates(node: NodePlan, skipped: Iterable[Update]) -> NodePlan:
@@ -160,9 +163,11 @@ def _parse_app_containers(inventory_text: str, app: str) -> tuple[Service, ...]:
 
 def _strip_unit_settings(services: Iterable[Service]) -> set[Service]:
     """Return the services without the settings that only their units use, to compare what the node's daemons see."""
-    return {
-        replace(service, container=service.container and service.container.without_unit_settings()) for service in services
-    }
+
+    def strip(container: Container) -> Container:
+        return replace_in_container(container, make_hider(container)).without_unit_settings()
+
+    return {replace(service, container=service.container and strip(service.container)) for service in services}
 
 
 def _add_removals(update: Update, nodes: Iterable[NodePlan], held: Mapping[str, HeldInventory]) -> Update:

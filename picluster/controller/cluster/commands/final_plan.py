@@ -38,7 +38,8 @@ def find_applied_settings(session: Session, nodes: Collection[Holdings]) -> Inst
     Raises ProvisionError if this machine lacks a file of an app, since the plan would be refused afterwards.
     """
     require_app_files(session.inventory, nodes)
-    return find_installed_services(nodes, read_for_nodes(session.path)[1], WAITING_TABLES)
+    inventory, content = read_for_nodes(session.path)
+    return find_installed_services(nodes, content, WAITING_TABLES, inventory)
 
 
 def apply_final_plan(

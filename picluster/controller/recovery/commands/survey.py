@@ -45,7 +45,9 @@ def survey_cluster(session: Session, agents: Cluster, choices: Mapping[str, str]
     """
     owner_inventory, content = read_for_nodes(session.path)
     holdings_by_node, snapshots = _query_nodes(session, agents, owner_inventory)
-    installed = InstalledServices() if with_edits else find_installed_services(holdings_by_node.values(), content)
+    installed = InstalledServices()
+    if not with_edits:
+        installed = find_installed_services(holdings_by_node.values(), content, inventory=owner_inventory)
     inventory = installed.merge_into(owner_inventory, content)[0]
     require_app_files(inventory, holdings_by_node.values())  # later, a refusal would end the recovery halfway
     if any(

@@ -144,7 +144,8 @@ def _summarize_last_update(files: UpdateFiles, services: Sequence[str]) -> LastU
         changed=update.changed,
         units=update.units,
         app=update.app,
-        sections=update.app and StoredInventory.read(update.inventory_before).extract_app(update.app).to_text(),
+        sections=update.app
+        and files.hide_values(StoredInventory.read(update.inventory_before).extract_app(update.app)).to_text(),
         unsaved=tuple(volume.path for volume in update.volumes if not volume.saved),
         tried_s=since_s,
         uses_data=bool(saved),
@@ -171,8 +172,9 @@ def build_rollback_update(files: UpdateFiles, new_id: str, number: str, *, with_
     scope = present if present.digest else Version(services=last.changed, volumes=copied_volumes)
     scope = replace(scope, services=tuple(dict.fromkeys((*scope.services, *version.services))))
     earlier_parts = (*present.parts, *present.earlier)
+    items = files.list_earlier_items(last)
     return replace(
-        UpdateRecord(last.name, new_id, last.units, last.changed, volumes, last.old, reloads=last.reloads and not volumes),
+        UpdateRecord(last.name, new_id, last.units, last.changed, volumes, items, reloads=last.reloads and not volumes),
         inventory=last.inventory_before or last.inventory,
         inventory_before=last.inventory,
         rolls_back=last.id,

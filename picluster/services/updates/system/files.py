@@ -23,6 +23,7 @@ from picluster.core.model.containers import service_of_unit
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Service
 from picluster.core.portable.atomic import sync_directory
+from picluster.core.private_values import Hider, replace_in_section
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory, load_installed, read_installed
 from picluster.provision.remote.card.expected_files import forget_files
@@ -36,6 +37,7 @@ from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem, belongs_to_containers, is_owner_file
 from picluster.services.updates.node_paths import OPEN, PREVIOUS, PROGRAM, RESTORED, RUN, lasting_hook_path, run_path
 from picluster.services.updates.record import Phase, Side, UpdateRecord, offer_stamp_name
+from picluster.services.updates.system.earlier_units import hide_values_in_units, list_private_settings
 from picluster.volumes.system.data_versions import installed_version
 
 OLD = ".old"
@@ -291,7 +293,8 @@ class UpdateFiles:
         text = restored.read_text("utf-8", "surrogateescape") if restored and restored.exists() else update.inventory_before
         inventory = read_installed(text)
         services = (service for service in (inventory.services if inventory else ()) if service.unit in update.units)
-        return [found for service in services if (found := find_installed_service(service, self._node.state_path("")))]
+        found = (find_installed_service(service, self._node.state_path(""), self._node.locate("/")) for service in services)
+        return list(filter(None, found))
 
     def put_containers(self, update: UpdateRecord, side: Side) -> None:
         """Give the node's inventory the containers of the old or the new version, if the update exchanges them."""
@@ -308,7 +311,7 @@ class UpdateFiles:
         with self.runtime_path("lock").with_name("inventory").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # several apps may start at once
             installed = StoredInventory.read(self._node.read_text(INVENTORY))
-            new_inventory = installed.with_app(app, source)
+            new_inventory = installed.with_app(app, self.hide_values(source.extract_app(app)))
             if new_inventory == installed:
                 return
             text = new_inventory.to_text()
@@ -320,6 +323,15 @@ class UpdateFiles:
                     reload_replicator(self._node)
             finally:  # a second attempt finds the inventory written, and tells nobody
                 self._node.commands.ask("systemctl", "reload", "picluster.service")
+
+    def hide_values(self, inventory: StoredInventory) -> StoredInventory:
+        """The inventories in the records of picluster 0.9.0 and earlier have the values of their containers."""
+        hiders = {name: Hider(list_private_settings(name, self._node.locate("/"))) for name in inventory.services}
+        return inventory.with_services({name: replace_in_section(inventory.services[name], hiders[name]) for name in hiders})
+
+    def list_earlier_items(self, update: UpdateRecord) -> tuple[Item, ...]:
+        """Return the items by which a rollback brings back the version from before this update."""
+        return tuple(hide_values_in_units(update.old, self._node.locate("/")))
 
     def has_app_unit(self, app: str, unit: str) -> bool:
         """Return whether the app has this unit in the node's present inventory."""

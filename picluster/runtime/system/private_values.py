@@ -1,0 +1,78 @@
+"""Gives Podman the values that a unit hides (`picluster.core.private_values`), and keeps them off its command line."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from picluster.core.private_values import is_hidden, parse_values
+from picluster.services.containers.unit_settings import UnitSettings, replace_in_settings
+
+LABEL_NAME = re.compile(r"\w[\w./-]*")
+LONGEST_LINE_BYTES = 60_000
+"""Podman reads no line of more than 64 KiB."""
+
+
+def reveal_settings(settings: UnitSettings) -> UnitSettings:
+    """Raises OSError if a value is missing: a program must not start with a placeholder for its password."""
+    if not settings.values_file:
+        return settings
+    try:
+        values = parse_values(Path(settings.values_file).read_bytes())
+
+        def reveal(key: str, words: Sequence[str]) -> Sequence[str]:
+            return words if not is_hidden(words) else values[key][-1:] if key.startswith("-") else values[key]
+
+        return replace_in_settings(settings, reveal)
+    except (OSError, ValueError, KeyError):
+        raise OSError(f"{settings.values_file} is missing or damaged. Run picluster up") from None
+
+
+@contextmanager
+def pass_privately(words: Sequence[str], image: str) -> Iterator[list[str]]:
+    """Yield the arguments of `podman run` with its variables and labels in files, which exist during the block.
+
+    Every user can read a command line. A variable that fits no line of a file comes from Podman's own environment.
+    """
+    position = words.index(image)
+    options = []
+    variables: dict[str, str | None] = {}
+    labels: dict[str, str] = {}
+    for word in words[:position]:
+        option, _, pair = word.partition("=")
+        name, equals, value = pair.partition("=")
+        if option == "--env" and name:
+            variables[name] = value if equals else None
+        elif option == "--label" and equals and LABEL_NAME.fullmatch(name) and _fits_line(pair):
+            labels[name] = value
+        else:
+            options.append(word)
+    lines = {name: value for name, value in variables.items() if value is not None and _fits_line(f"{name}={value}")}
+    with ExitStack() as stack:
+        for option, pairs in (("--env-file", lines), ("--label-file", labels)):
+            if pairs:
+                file = stack.enter_context(open(os.memfd_create("podman"), "wb"))
+                file.writelines(os.fsencode(f"{name}={value}\n") for name, value in pairs.items())
+                file.flush()
+                options.append(f"{option}=/proc/{os.readlink('/proc/self')}/fd/{file.fileno()}")
+        for name in (name for name in variables if name not in lines):
+            options.append(f"--env={name}")
+            if (long_value := variables[name]) is not None:
+                stack.callback(_set_variable, name, os.environ.get(name))
+                _set_variable(name, long_value)
+        yield [*options, *words[position:]]
+
+
+def _fits_line(pair: str) -> bool:
+    """Podman skips comments and leading blanks (man 1 podman-run, ENVIRONMENT)."""
+    return not re.search(r"^[\s#]|[\r\n]", pair) and len(os.fsencode(pair)) <= LONGEST_LINE_BYTES
+
+
+def _set_variable(name: str, value: str | None) -> None:
+    if value is None:
+        del os.environ[name]
+    else:
+        os.environ[name] = value
