@@ -23,6 +23,7 @@ from picluster.inventory.nodes import read_nodes
 from picluster.inventory.quorum import read_quorum
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import read_system
+from picluster.inventory.toml.hidden_values import hide_variables
 from picluster.inventory.toml.positions import scan_statements
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 from picluster.inventory.value_reader import Findings, Table, check_name
@@ -80,8 +81,8 @@ class LoadedInventory:
 
     def write_for_nodes(self) -> bytes:
         """Return the inventory as nodes get it: the owner's text, with each app replaced by the sections that it stands
-        for. Raises InventoryError if that is too large."""
-        text = self._text
+        for, and without the values of variables. Raises InventoryError if that is too large."""
+        text = hide_variables(self._text, self._findings.source)
         if self._expansion is not None:
             apps = apps_of(self.inventory).values()
             origins = (

@@ -6,16 +6,18 @@ and the logins from that file, and all that is about services from the Pis.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from dataclasses import replace
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import field, replace
 
-from picluster.controller.edits.holdings import Holdings
+from picluster.controller.edits.holdings import Holdings, find_newest_values
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
+from picluster.core.private_values import Values
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import apps_of
-from picluster.inventory.stored import StoredInventory, Table, load_installed, read_installed
+from picluster.inventory.stored import StoredInventory, Table, read_installed
 from picluster.inventory.toml.positions import KeyPath
+from picluster.services.containers.private_values import collect_all_values, load_revealed, reveal_inventory
 from picluster.sites.settings import Sites
 
 SERVICE_TABLES = ("addresses", "services", "volumes", "backup", "sites", "certificates")
@@ -37,6 +39,8 @@ class InstalledServices:
     """Sections that come from the owner's file nevertheless."""
     tables: tuple[str, ...] = SERVICE_TABLES
     """The top-level tables that come from the Pis."""
+    values: Mapping[str, Values] = field(default_factory=dict, repr=False)
+    """What `text` hides, by service. As with other secrets, the owner's stand in for those that no Pi has told."""
 
     def merge_into(self, inventory: Inventory, content: bytes) -> tuple[Inventory, bytes]:
         """Return the owner's inventory with its services replaced by those that the Pis run, both parsed and as the text for
@@ -54,11 +58,13 @@ class InstalledServices:
             keys.get("app", "") for name, keys in from_owner.services.items() if ("services", name) in self.edited
         }
         merged = merged.with_files_of(edited_apps, from_owner)
-        if merged == from_owner:
+        own = collect_all_values(inventory.services)
+        values = _add_values(own, {name: one for name, one in self.values.items() if ("services", name) not in self.edited})
+        if merged == from_owner and reveal_inventory(merged, values) == reveal_inventory(merged, own):
             return inventory, content
         text = self.text if merged == on_nodes else merged.to_text()
         try:
-            loaded = load_installed(text)
+            loaded = load_revealed(text, values)
         except InventoryError as error:
             fix = "Run picluster up without an app name" if self.edited else WITH_EDITS_ADVICE
             raise PiclusterError(f"the services on the Pis do not match this inventory:\n{error}\n{fix}") from error
@@ -92,6 +98,10 @@ class InstalledServices:
         return (f"This inventory differs from the one on the Pis in {headings}. To apply it, run picluster up.",)
 
 
+def _add_values(own: Mapping[str, Values], installed: Mapping[str, Values]) -> dict[str, Values]:
+    return {name: {**own.get(name, {}), **installed.get(name, {})} for name in {**own, **installed}}
+
+
 def _drop_removed_nodes(address: Table, removed: Collection[str]) -> Table:
     """Return the keys of an address without these nodes among its candidates and priorities."""
     keys = dict(address)
@@ -103,25 +113,31 @@ def _drop_removed_nodes(address: Table, removed: Collection[str]) -> Table:
 
 
 def find_installed_services(
-    nodes: Iterable[Holdings], content: bytes, tables: tuple[str, ...] = SERVICE_TABLES
+    nodes: Iterable[Holdings], content: bytes, tables: tuple[str, ...] = SERVICE_TABLES, inventory: Inventory | None = None
 ) -> InstalledServices:
     """Return the services of the node that got its inventory last, or an empty value if they equal the owner's or no node
     has an inventory. After an undone update, the version that still runs counts.
 
-    `content` is the owner's inventory, as nodes would get it. Only the `tables` are compared.
+    `content` is the owner's inventory, as nodes would get it, and `inventory` has the values that it hides. Only the
+    `tables` are compared.
     """
+    nodes = list(nodes)
     newest = max(
         (holdings for holdings in nodes if holdings.inventory), key=lambda holdings: holdings.installed_s, default=None
     )
     if newest is None:
         return InstalledServices()
     running = _read_running_inventory(newest)
-    owner_sections = _extract_service_sections(StoredInventory.read(content.decode(errors="replace")).tables, tables)
-    node_sections = _extract_service_sections(StoredInventory.read(running).tables, tables)
+    own = collect_all_values(inventory.services if inventory else ())
+    values = find_newest_values(nodes)
+    from_owner = reveal_inventory(StoredInventory.read(content.decode(errors="replace")), own)
+    on_nodes = reveal_inventory(StoredInventory.read(running), _add_values(own, values))
+    owner_sections = _extract_service_sections(from_owner.tables, tables)
+    node_sections = _extract_service_sections(on_nodes.tables, tables)
     differences = tuple(
         name for name in {**owner_sections, **node_sections} if owner_sections.get(name) != node_sections.get(name)
     )
-    return InstalledServices(running, differences, tables=tables) if differences else InstalledServices()
+    return InstalledServices(running, differences, tables=tables, values=values) if differences else InstalledServices()
 
 
 def find_services_without_layers(nodes: Iterable[Holdings], inventory: Inventory, content: bytes) -> InstalledServices:
@@ -129,7 +145,7 @@ def find_services_without_layers(nodes: Iterable[Holdings], inventory: Inventory
 
     An upgrade keeps these. A layer, or the data of an image, may need a new volume. Only `up` gives that to all nodes.
     """
-    installed = find_installed_services(nodes, content)
+    installed = find_installed_services(nodes, content, inventory=inventory)
     running = read_installed(installed.text)
     wanted = {service.name: service for service in inventory.services if service.container}
     lacks_storage = any(
@@ -145,7 +161,7 @@ def find_installed_services_except(
 ) -> InstalledServices:
     """Return the services that the Pis run, except that the named apps or services, with their addresses, volumes and sites,
     come from the owner's file. `picluster up NAME` installs this."""
-    installed = find_installed_services(nodes, content)
+    installed = find_installed_services(nodes, content, inventory=inventory)
     edited: set[KeyPath] = {("sites", "address")}
     for version in filter(None, (inventory, read_installed(installed.text))):
         named_services = [service for service in version.services if {service.app_name, service.name} & {*names}]

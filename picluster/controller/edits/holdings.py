@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
@@ -14,6 +15,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import Service
+from picluster.core.private_values import Values, parse_values
 from picluster.inventory.stored import read_installed
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, admit
@@ -119,6 +121,8 @@ class Holdings:
     """The directories whose size is unknown, so that all data on their file system counts."""
     unreadable: tuple[str, ...] = ()
     """The copied volumes of which it is unknown what data the node has, after a read error."""
+    values: Mapping[str, tuple[float, str]] = field(default_factory=dict, repr=False)
+    """The time and the text of each container's file of private values."""
 
     def list_storage_kinds(self, name: str) -> tuple[str, ...]:
         """Return the kinds ("btrfs", "drbd") in which the node's card has a file of the named volume."""
@@ -161,7 +165,18 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         tuple(answer.get("new_volumes", ())),
         tuple(answer.get("unmeasured", ())),
         tuple(answer.get("unreadable", ())),
+        answer.get("values", {}),
     )
+
+
+def find_newest_values(nodes: Iterable[Holdings]) -> dict[str, Values]:
+    """Return the private values of each container, from the node that got them last. Damaged files do not count."""
+    values = {}
+    files = ((time_s, name, text) for holdings in nodes for name, (time_s, text) in holdings.values.items())
+    for _, name, text in sorted(files):
+        with suppress(ValueError):
+            values[name] = parse_values(text)
+    return values
 
 
 def _rebuild_values(kind: type[Value], entries: Mapping[str, Any]) -> dict[str, Value]:

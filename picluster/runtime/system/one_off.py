@@ -37,6 +37,7 @@ from picluster.runtime.system.network.links import connect_or_log
 from picluster.runtime.system.network.node import add_gateway_address
 from picluster.runtime.system.notes import complain, read_boot_clock_ns, read_text
 from picluster.runtime.system.preparations import prepare_files
+from picluster.runtime.system.private_values import pass_privately, reveal_settings
 from picluster.runtime.system.programs import succeeds
 from picluster.runtime.system.start import (
     TERMINATED,
@@ -186,7 +187,7 @@ def _hide_output_unless_failing() -> Iterator[None]:
 
 def _run_container(plan: OneOffPlan) -> int:
     name = plan.container
-    settings = plan.build_settings()
+    settings = reveal_settings(plan.build_settings())
     podman, _, *words = insert_secrets(settings.podman)
     if prepare_node(name, settings):
         return NOT_STARTED
@@ -199,7 +200,7 @@ def _run_container(plan: OneOffPlan) -> int:
         has_layer = prepare_files(container, settings.preparations, words)
         if "--network=host" in words and not plan.is_container_running:
             connect_or_log(name, os.getpid())
-        with serve_hook(name, words, has_layer=has_layer) as words:
+        with pass_privately(words, settings.image) as words, serve_hook(name, words, has_layer=has_layer) as words:
             if not signals and plan.order.is_for_files:
                 code = _run_with_files(plan, podman, words)
             elif not signals:

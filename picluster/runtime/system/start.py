@@ -26,6 +26,7 @@ from picluster.runtime.system.network import node, packet_rules
 from picluster.runtime.system.network.links import connect_or_log, has_links
 from picluster.runtime.system.notes import read_text, remove_file
 from picluster.runtime.system.preparations import plant_seed, prepare_files
+from picluster.runtime.system.private_values import pass_privately, reveal_settings
 from picluster.runtime.system.programs import list_children, read_command_line, report_failure
 from picluster.runtime.system.stop import find_exit_code, remove_container
 from picluster.runtime.system.supervisor import Supervisor
@@ -39,6 +40,7 @@ TERMINATED = 128 + signal.SIGTERM
 
 def start_container(name: str, settings: UnitSettings) -> int:
     """Return an exit code when the container is ready. That of a oneshot has ended by then, and this does not return."""
+    settings = reveal_settings(settings)
     podman, ready, health = map(insert_secrets, (settings.podman, settings.ready, settings.health))
     settings = settings._replace(podman=podman, ready=ready, health=health)
     supervisor = Supervisor()
@@ -100,7 +102,8 @@ def _run_podman(name: str, settings: UnitSettings) -> int:
             with report_failure("the log cannot be prepared"):
                 prepare_log(name)
         command = [podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}"]
-        code = 0 if signals else _run_with_hook(name, command, words, has_layer=has_layer)
+        with pass_privately(words, settings.image) as public_words:
+            code = 0 if signals else _run_with_hook(name, command, public_words, has_layer=has_layer)
         if code in NOT_CREATED and has_layer:
             with report_failure("its layer cannot be examined"):
                 note_mount_fault(name)

@@ -37,6 +37,7 @@ from picluster.services.containers.install import (
 )
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server
+from picluster.services.containers.private_values import collect_values, values_path
 from picluster.services.install import node_services
 from picluster.services.install.draining import drain_path, format_drain_unit, needs_drain_unit
 from picluster.services.install.layers import list_disposable_files
@@ -279,7 +280,9 @@ def _list_group_versions(services: NodeServices) -> Iterator[GroupVersion]:
     def collect_content(service: Service) -> ServiceContent:
         """Return the files and the image that make up the service's version, and whether it can run here."""
         image = find_image(service, context)
-        derived_paths = (unit_path(service), release_path(service.unit)) if service.container else ()
+        derived_paths = (
+            (unit_path(service), release_path(service.unit), values_path(service.name)) if service.container else ()
+        )
         versioned_files = [
             file for file in files_by_service[service.name] if user_counts[file.path] == 1 and file.path not in derived_paths
         ]
@@ -345,6 +348,8 @@ def _list_expected_entries(services: NodeServices, service: Service) -> Iterator
         yield file_entry(release_path(service.unit))
     if service.container:
         yield file_entry(unit_path(service))
+    if collect_values(service.container):
+        yield file_entry(values_path(service.name))
     yield from (file_entry(find_node_path(service, path)) for path, _ in (*service.files, *service.secrets))
     yield from (file_entry(path) for path, _ in (*service.generated_files, *service.certificates))
     if needs_drain_unit(service):

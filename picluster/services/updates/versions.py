@@ -13,6 +13,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, is_within, mounted_file_path
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import Service
+from picluster.core.private_values import format_values
 from picluster.inventory.groups import ServiceGroup
 from picluster.inventory.stored import read_installed
 from picluster.provision.facts import Facts, FactsQuery
@@ -32,6 +33,7 @@ from picluster.provision.versions import (
 )
 from picluster.services.containers.install import image_marker_path
 from picluster.services.containers.json_form import collect_version_settings
+from picluster.services.containers.private_values import collect_all_values, reveal_service, values_path
 from picluster.services.install.service_resources import get_installed_entries, unit_entry
 
 MOST_EARLIER = 100
@@ -135,7 +137,14 @@ class GroupVersion:
         apps = {service.app_name for service in self.group.services}
         services = inventory.services if inventory else ()
         members = tuple(service for service in services if service.app_name in apps or service.name in self.contents)
-        return AppVersion(members, stamp, text)
+        return AppVersion(tuple(map(self._reveal_unchanged_values, members)), stamp, text)
+
+    def _reveal_unchanged_values(self, installed: Service) -> Service:
+        """A node tells only the digest of a container's private values. If that is as wanted, they are known."""
+        values = collect_all_values(self.group.services).get(installed.name, {})
+        file = self.context.facts.files.get(values_path(installed.name))
+        is_unchanged = file is not None and file.digest == hashlib.sha256(format_values(values)).hexdigest()
+        return reveal_service(installed, values) if is_unchanged else installed
 
     def _build_new_version(
         self, parts: tuple[VersionPart, ...], recorded: Version, replaced: Iterable[Version]

@@ -35,6 +35,7 @@ from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.private_values import LAYER, format_values
 from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import PiclusterError, ProvisionError
@@ -44,6 +45,7 @@ from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import PRIVATE, Secrets
 from picluster.services.commands.container_images import open_container_images
+from picluster.services.containers.private_values import collect_all_values
 from picluster.services.install.service_files import seed_name
 from picluster.sites.access_lists import list_removal_commands
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS
@@ -70,6 +72,8 @@ class LocalFolder:
     """What the run installs in place of the owner's edited files."""
     only: Collection[str] | None = None
     """If this is given, other services keep the files and images that they have."""
+    own_inventory: Inventory | None = None
+    """The owner's inventory, if `inventory` has services from the Pis."""
 
     def read(self) -> LocalCopy:
         pinned = self.get_pinned_images()
@@ -79,6 +83,8 @@ class LocalFolder:
             material = self.installed_files.merge_into(self.material)
             run_pins = {**pinned, **self.installed_files.images}
             run_files = _digest_files(self.secrets, self._list_files(material, run_pins, self.only))
+        own_files = own_files | _digest_files(self.secrets, _list_values(self.own_inventory or self.inventory, None))
+        run_files = run_files | _digest_files(self.secrets, _list_values(self.inventory, self.only))
         return replace(
             _read_copy(self.secrets),
             own={**_digest_text(self.own_text), **own_files},
@@ -117,6 +123,13 @@ class LocalFolder:
                     yield f"the files in {seed.volume}/{seed.path}", _read_names_and_contents(archive.content)
             if service.container and service.container.image in pinned:
                 yield f"the image {service.container.image}", pinned[service.container.image].encode()
+
+
+def _list_values(inventory: Inventory, only: Collection[str] | None) -> Iterator[tuple[str, bytes]]:
+    """Yield what the inventory's text hides. It counts as a file of each container."""
+    for name, values in collect_all_values(inventory.services).items():
+        if only is None or name in only:
+            yield f"the variables of {name}", format_values({key: values[key] for key in values if key != LAYER})
 
 
 @frozen_dataclass
@@ -206,7 +219,8 @@ def _read_with_files(session: Session, inventory: Inventory, text: bytes, own_te
     with suppress(PiclusterError):
         material = prepare_material(session, inventory, text, lambda _text: None, dry_run=True)
         images = open_container_images(session.path, lambda _text: None).notes
-        return LocalFolder(session.secrets, inventory, own_text, material, lambda: images, IfOutdated.CONTINUE).read()
+        folder = LocalFolder(session.secrets, inventory, own_text, material, lambda: images, IfOutdated.CONTINUE)
+        return replace(folder, own_inventory=read_for_nodes(session.path)[0]).read()
     return None
 
 

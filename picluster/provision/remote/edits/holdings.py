@@ -34,6 +34,8 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
 ORDERS = "/var/lib/picluster-orders/service-orders"
+VALUES_FILE = ".picluster-values.json"
+"""`picluster.core.private_values` describes it."""
 LINEAGE = "user.picluster.lineage"
 OWN_SIZE = "user.picluster.own-size"
 EXT4_MAGIC = b"\x53\xef"
@@ -87,6 +89,11 @@ def collect_holdings(node: Node, paths: list[str]) -> dict[str, Any]:
         "earlier_images": earlier_images.list_earlier_images(node),
         "undone": read_json_note(node, UNDONE_UPDATES_FILE),
         "containers": [file.suffix[1:] for file in node.locate("/run").glob("picluster-container.*")],
+        "values": {
+            folder.name: [file.stat().st_mtime, file.read_text(encoding="utf-8", errors="replace")]
+            for folder in _list_folder(node.state_path("mounts"))
+            if (file := folder / VALUES_FILE).exists()
+        },
         "orders": node.read_text(ORDERS),
         "applied": node.read_text(APPLIED_SETTINGS_FILE),
         "left": read_json_note(node, REMOVED_VOLUMES_FILE),

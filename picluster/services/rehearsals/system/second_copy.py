@@ -38,6 +38,7 @@ from picluster.services.rehearsals.copy_units import (
 )
 from picluster.services.rehearsals.results import ILLEGAL_INSTRUCTION, CopyResult
 from picluster.services.rehearsals.system.copy_networks import NODE, create_copy_networks, namespace_path, set_sysctls
+from picluster.services.rehearsals.system.installed_settings import prepare_values_file
 from picluster.services.rehearsals.system.node_checks import is_share_alive
 from picluster.services.rehearsals.system.node_ports import bind_port, list_listeners
 from picluster.services.rehearsals.system.overlays import mount_overlay
@@ -336,7 +337,8 @@ class SecondCopy:
         health: tuple[str, ...] = ()
         with suppress(OSError):
             health = read_health_check(read_image_configuration(image))
-        return build_unit(copy, container, image_id, health=health, log=f"{COPY_LOGS}/{copy.unit}")
+        values_file = prepare_values_file(service, new_files, SCRATCH / "files")
+        return build_unit(copy, container, image_id, health=health, log=f"{COPY_LOGS}/{copy.unit}", values_file=values_file)
 
     def _copy_unit(self, service: Service) -> UnitFile:
         """Return the unit for the copy of a service without a container, and write the other version's files below `ROOT`.
