@@ -69,7 +69,10 @@ def _find_secrets_in_file(content: str) -> Iterator[str]:
 
 
 def _find_secrets_in_inventory(inventory: Inventory) -> Iterator[str]:
-    """Yield the passwords that the owner wrote into a container's environment, labels or command."""
+    """Yield the values of containers' variables, and the passwords in their labels and commands.
+
+    A short value, such as `1000`, counts only by its name.
+    """
     for container in (service.container for service in inventory.services if service.container):
         options = (*container.podman_health, *container.unknown_options)
         arguments = (*(container.entrypoint or ()), *container.command, *map(str, options), *container.spelling.options)
@@ -80,6 +83,9 @@ def _find_secrets_in_inventory(inventory: Inventory) -> Iterator[str]:
             *(argument.rpartition("=")[::2] for argument in arguments),
             *pairwise(arguments),
         )
+        yield from (value for _, value in container.environment if len(value) >= SHORTEST_VALUE)
+        if container.private_settings:
+            yield from (word for _, value in pairs for word in WORD.findall(value))
         for name, value in pairs:
             if SECRET_NAME.search(name):
                 yield value
