@@ -38,7 +38,7 @@ def is_hidden(words: Sequence[str]) -> bool:
 
 
 class Hider:
-    """A `Replacement` that hides all variables and the `settings`, such as `command` or `--label`, and keeps their values."""
+    """A `Replacement` that hides all variables and the `settings`, such as `command`, and keeps their values."""
 
     def __init__(self, settings: Collection[str] = ()) -> None:
         self._settings = {VARIABLE, *settings}

@@ -1,22 +1,28 @@
-"""The variables of a service. Passwords go into a file in the secrets folder, and never into the inventory.
+"""The variables of a service, and which of its settings have a value from `.env` or an `env_file`.
 
-Podman reads that file on the node, as root, before it starts the container (`--env-file`). So it works with each image, also
-with those that know no `PASSWORD_FILE`, and no password is in a command line.
+No secret of an app depends on its name: `picluster.core.private_values` hides all of these. What looks like a password still
+goes into a separate file, since the digests of versions and layers rest on that division. A change of `is_secret` would
+update such apps, and empty their layers. For an import, it also keeps passwords out of the owner's inventory.
 """
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
+from typing import Any, cast
 
+from picluster.apps.compose.document import PROJECT_VARIABLE
 from picluster.apps.compose.draft import ServiceDraft, Stack
+from picluster.apps.compose.merging import convert_to_mapping
 from picluster.apps.compose.section import HOME_FOLDERS, Section
 from picluster.apps.compose.variables import parse_environment_file, parse_raw_file
 from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     mounted_file_path,
 )
+from picluster.core.unit_steps import SECRET_WORD
 from picluster.services.containers.inventory import VARIABLE
 
 SECRET_NAME = re.compile(
@@ -36,6 +42,9 @@ UNSET_VARIABLE_PROBLEM = "uses an unset variable, which Compose replaces with an
 UNSET_VARIABLE_ADVICE = "If a $ is part of a password, put the password in single quotes"
 """The advice does not name the variable, since that name may be a part of a password."""
 SWITCH_VALUES = ("", "0", "1", "true", "false", "yes", "no", "on", "off")
+MENTION = re.compile(r"\$\$|\$\{?(\w+)")
+SHORTEST_VALUE = 6
+"""A text that contains a shorter value, such as `true`, may do so by chance."""
 
 
 def is_secret(name: str, value: str) -> bool:
@@ -135,6 +144,15 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
     """
     secrets: dict[str, str] = {}
     long_secrets: dict[str, str] = {}
+    from_files = FileValues(section, {name: value or "" for name, value in variables.items()})
+
+    def is_kept_apart(name: str, value: str) -> bool:
+        if is_secret(name, value):
+            return True
+        if stack.target.is_app:
+            return has_secret(value, section.variables)
+        return bool(value) and "\n" not in value and from_files.are_in_variable(name, value)
+
     for name, value in variables.items():
         path = (*section.path_of("environment"), name)
         if value is None:
@@ -146,7 +164,7 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
             stack.notes.add_mistake(
                 path, "its value contains control characters", "Put it in a file, if the program can read one"
             )
-        elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, section.variables))):
+        elif not is_kept_apart(name, value):
             draft.environment[name] = replace_fixed_addresses(value, stack.new_addresses)
         elif "\n" not in value.removesuffix("\n"):
             secrets[name] = value.removesuffix("\n")
@@ -176,3 +194,67 @@ def replace_fixed_addresses(text: str, new_addresses: Mapping[str, str]) -> str:
     for old, new in new_addresses.items():
         text = re.sub(rf"(?<![\d.]){re.escape(old)}(?![\d.]*\d)", new, text)
     return text
+
+
+class FileValues:
+    """What one service gets from files of variables. `variables` are all of its own, wherever they come from."""
+
+    def __init__(self, section: Section, variables: Mapping[str, str]) -> None:
+        document = section.notes.document
+        self._keys = _get_definition(document.content, section.path)
+        self._project = {
+            name: value for name, value in section.variables.items() if name not in (*HOME_FOLDERS, PROJECT_VARIABLE)
+        }
+        written = convert_to_mapping(self._keys.get("environment"))
+        self._written = written if isinstance(written, dict) else {}
+        self._values = [*self._project.values(), *(value for name, value in variables.items() if name not in self._written)]
+        # The variables of an included file were filled in when it was read.
+        self._shortest = 1 if section.path[:2] in document.included_variables else SHORTEST_VALUE
+
+    def are_in(self, written: object, texts: Sequence[str]) -> bool:
+        """Tell whether a setting has such a value. It is given as the Compose file has it, and as the container gets it."""
+        is_mentioned = any(self._project.get(name) for name in MENTION.findall(str(written)))
+        return is_mentioned or any(value in text for value in self._values if len(value) >= self._shortest for text in texts)
+
+    def are_in_key(self, key: str, texts: Sequence[str]) -> bool:
+        return self.are_in(self._keys.get(key), texts)
+
+    def are_in_variable(self, name: str, value: str) -> bool:
+        return self._written.get(name) is None or self.are_in(self._written[name], [value])
+
+
+def list_env_files(service: Mapping[str, Any]) -> list[str]:
+    """Return the paths in the key `env_file` of a service, as the Compose file has them."""
+    written = service.get("env_file") or []
+    entries = written if isinstance(written, list) else [written]
+    return [str(entry.get("path") if isinstance(entry, dict) else entry) for entry in entries]
+
+
+def list_private_settings(section: Section, draft: ServiceDraft, stack: Stack) -> Iterator[str]:
+    """Yield the entries of `Container.private_settings`. Call this when all keys of the service have been read."""
+    values = FileValues(section, draft.environment | draft.passwords)
+    container = draft.container
+    settings = (
+        ("command", "command", [word for word in container.command if not SECRET_WORD.fullmatch(word)]),
+        ("ready", "healthcheck", container.ready),
+        ("check", "healthcheck", container.health),
+        ("--entrypoint", "entrypoint", container.entrypoint or ()),
+        ("--label", "labels", [value for _, value in container.labels]),
+        ("--annotation", "annotations", [value for _, value in container.annotations]),
+    )
+    yield from (setting for setting, key, texts in settings if texts and values.are_in_key(key, texts))
+    yield from (f"--env {name}" for name, value in draft.environment.items() if values.are_in_variable(name, value))
+    content = stack.notes.document.content
+    env_files = {posixpath.basename(path) for path in (".env", *list_env_files(_get_definition(content, section.path)))}
+    for path, source in draft.files.items():
+        name = posixpath.basename(source)
+        config = _get_definition(content, ("configs", name))
+        text = stack.copies.get(source) or stack.file_texts.get(source, "")
+        if name in env_files or "environment" in config or values.are_in(config.get("content"), [text]):
+            yield path
+
+
+def _get_definition(content: Mapping[object, object], path: Sequence[str]) -> Mapping[str, Any]:
+    definitions = content.get(path[0])
+    named = {str(name): keys for name, keys in definitions.items()} if isinstance(definitions, dict) else {}
+    return cast("Mapping[str, Any]", named[path[1]]) if isinstance(named.get(path[1]), dict) else {}

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.inventory.apps import AppSource
 from picluster.inventory.toml.writer import write_section
+from picluster.services.containers.private_values import hide_private_settings, make_hider
 from picluster.services.sections.writer import write_spec
 
 SHORT_LEASE = "lease_ms = 3_000                     # fails over one second sooner; on Wi-Fi use 4_000\n"
@@ -15,19 +16,27 @@ SHORT_LEASE = "lease_ms = 3_000                     # fails over one second soon
 def format_app_sections(app: AppSource) -> str:
     """Return the TOML text of the address, volume and services that an app stands for, without private values."""
     sections = [write_section(path, values) for path, values in app.other_sections.items()]
-    return "\n".join([*sections, *(write_spec(spec, hides_values=True) for spec in app.specs)])
+    return "\n".join([*sections, *(write_spec(spec, make_hider) for spec in app.specs)])
 
 
 def format_imported_sections(
-    imported: ConvertedProject, address: str, node: str, new_address: str = "", existing: Collection[str] = ()
+    imported: ConvertedProject,
+    address: str,
+    node: str,
+    new_address: str = "",
+    existing: Collection[str] = (),
+    *,
+    is_printed: bool = False,
 ) -> str:
     """Return the TOML text of the imported services, with their new address and volumes.
 
     `address` is the name of the floating address that they follow, and `new_address` its IP address if it is a new one.
-    `existing` names the volumes that have their sections already.
+    `existing` names the volumes that have their sections already. A text that `is_printed` has no values from `.env`.
     """
     sections = [write_section(("addresses", address), {"address": new_address}) + SHORT_LEASE] if new_address else []
-    sections += [write_spec(draft.build_spec(address)) for draft in imported.services]
+    sections += [
+        write_spec(draft.build_spec(address), hide_private_settings if is_printed else None) for draft in imported.services
+    ]
     for volume in (volume for volume in imported.volumes if volume.name not in existing):
         path = {"path": volume.path} if volume.path != f"/srv/{volume.name}" else {}
         sections.append(write_section(("volumes", volume.name), {"nodes": [node], **path}))

@@ -11,9 +11,11 @@ from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
 from picluster.apps.compose.durations_and_modes import parse_file_mode
 from picluster.apps.compose.environment import (
+    FileValues,
     has_password,
     has_secret,
     is_secret,
+    list_private_settings,
     read_environment,
     replace_fixed_addresses,
 )
@@ -21,7 +23,6 @@ from picluster.apps.compose.health_check import read_health_check
 from picluster.apps.compose.mounts import read_mounts
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.ports import read_ports
-from picluster.apps.compose.private_settings import list_private_settings
 from picluster.apps.compose.resources import read_resources
 from picluster.apps.compose.section import Reasons, Section
 from picluster.apps.compose.start_order import read_lifecycle
@@ -132,7 +133,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     draft.container = _replace_addresses(draft.container, stack.new_addresses)
     if stack.target.is_app:
         _hide_passwords(section, draft, stack)
-        draft.container = replace(draft.container, private_settings=tuple(list_private_settings(section, draft, stack)))
+    draft.container = replace(draft.container, private_settings=tuple(list_private_settings(section, draft, stack)))
     _note_database_without_volume(section, draft, stack)
     section.skip("volumes_from")  # it is handled after all services are read
     _note_unread_labels(section, draft)
@@ -190,8 +191,8 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             draft.container = replace(draft.container, command=tuple(arguments))
         elif arguments:
             draft.container = replace(draft.container, entrypoint=tuple(arguments))
-        if has_password(arguments) and not stack.target.is_app:
-            problem = "a password appears in the command, and therefore in the inventory"
+        if not stack.target.is_app and (has_password(arguments) or FileValues(section, {}).are_in_key(key, arguments)):
+            problem = "a password or a value from .env appears in the command, and therefore in the inventory"
             section.notes.add_difference(
                 section.path_of(key), problem, "Have the program read it from a variable or a file, if it can"
             )

@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from picluster.core.model.containers import Container
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.services import Service
-from picluster.core.private_values import HIDDEN
 from picluster.services.containers.podman_command import spell_options
-from picluster.services.containers.private_values import replace_in_container
+from picluster.services.containers.private_values import hide_private_settings, replace_in_container
 
 
 def export_container(container: Container) -> dict[str, Plain]:
     """Return the container as `picluster inventory --export` shows it: without the values from `.env` and `env_file`."""
-
-    def hide(key: str, words: Sequence[str]) -> Sequence[str]:
-        is_private = not {key, key.partition(" ")[0]}.isdisjoint(container.private_settings)
-        return [HIDDEN] if is_private and any(words) else words
-
-    return _collect_fields(replace_in_container(container, hide))
+    return _collect_fields(replace_in_container(container, hide_private_settings(container)))
 
 
 def _collect_fields(container: Container) -> dict[str, Plain]:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 
 from picluster.core.model.containers import Container, PodmanOption
+from picluster.core.private_values import HIDDEN
 from picluster.core.unit_steps import SECRET_WORD
 from picluster.inventory.value_reader import find_closest_match, quote_value
 from picluster.services.containers.option_names import KNOWN_OPTIONS
@@ -43,7 +44,8 @@ def find_option_problems(container: Container) -> Iterator[OptionProblem]:
     )
     for key, arguments in commands:
         if len(arguments) == 1 and " " in arguments[0]:
-            yield key, f"there is no program named {quote_value(arguments[0])}", "Quote each argument separately"
+            name = HIDDEN if key in container.private_settings else quote_value(arguments[0])
+            yield key, f"there is no program named {name}", "Quote each argument separately"
 
 
 def _check_unknown_option(option: PodmanOption) -> Iterator[tuple[str, str]]:

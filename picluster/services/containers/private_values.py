@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.model.containers import Container, Spelling
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.private_values import (
+    HIDDEN,
     LAYER,
     PRIVATE_SETTINGS,
     VALUES_FILE,
@@ -45,6 +46,16 @@ def replace_in_container(container: Container, replacement: Replacement) -> Cont
 def make_hider(container: Container) -> Hider:
     commands = {"ready": container.ready, "check": container.health}
     return Hider([key for key in container.private_settings if commands.get(key) != IMAGE_CHECK])
+
+
+def hide_private_settings(container: Container) -> Replacement:
+    """Return what hides only the values from `.env` and `env_file`, for output that shows the owner's other variables."""
+
+    def hide(key: str, words: Sequence[str]) -> Sequence[str]:
+        is_private = not {key, key.partition(" ")[0]}.isdisjoint(container.private_settings)
+        return [HIDDEN] if is_private and any(words) else words
+
+    return hide
 
 
 def collect_values(container: Container | None) -> Values:

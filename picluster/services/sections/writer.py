@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from dataclasses import asdict
 
 from picluster.core.model.containers import Container, Links, NetworkMode, Port
 from picluster.core.model.services import Check, CheckKind
-from picluster.core.private_values import replace_in_section
+from picluster.core.private_values import Replacement, replace_in_section
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.writer import write_section
 from picluster.services.containers.option_names import LINKS
 from picluster.services.containers.podman_command import format_implied_options, spell_options
-from picluster.services.containers.private_values import make_hider
 
 
-def write_spec(spec: ServiceSpec, *, hides_values: bool = False) -> str:
-    """Return the spec as the TOML section that `read_spec` reads. Keys that have their default are left out."""
+def write_spec(spec: ServiceSpec, hide: Callable[[Container], Replacement] | None = None) -> str:
+    """Return the spec as the TOML section that `read_spec` reads. Keys that have their default are left out.
+
+    `hide` chooses the private values that it lacks.
+    """
     defaults = _collect_keys(ServiceSpec(spec.name))
     keys = {key: value for key, value in _collect_keys(spec).items() if value != defaults[key]}
-    if hides_values and spec.container:
-        keys = replace_in_section(keys, make_hider(spec.container))
+    if hide and spec.container:
+        keys = replace_in_section(keys, hide(spec.container))
     return write_section(("services", spec.name), keys)
 
 

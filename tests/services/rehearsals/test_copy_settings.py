@@ -19,7 +19,7 @@ INSIDE = """
     command entrypoint secret_options environment unset_variables user groups working_directory stop_signal has_terminal
     keeps_input_open tmpfs image_volume_mode shared_memory_mb dropped_capabilities ready oneshot health podman_health
     like_docker layer network.hostname network.hosts network.implied_hosts network.dns_servers network.dns_search
-    network.dns_options namespaces.uid_maps
+    network.dns_options namespaces.uid_maps private_settings
 """
 """These do not touch the host, and the copy gets them."""
 SAME_EVERYWHERE = """

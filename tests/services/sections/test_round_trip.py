@@ -112,7 +112,7 @@ CHOICES = {
 """A field gets one item of a tuple, some items of a list, or a variation of any other value."""
 DERIVED = {
     ServiceSpec: {"layer"},
-    Container: {"mounts", "layer", "door_ports", "door", "like_docker", "implied_devices", "spelling"},
+    Container: {"mounts", "layer", "door_ports", "door", "like_docker", "implied_devices", "spelling", "private_settings"},
 }
 
 
