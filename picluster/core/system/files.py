@@ -5,7 +5,10 @@ A replaced file keeps its owner and mode; a new one has its mode from the start,
 
 from __future__ import annotations
 
+import os
+import re
 import secrets
+from collections.abc import Iterable
 from pathlib import Path
 
 from picluster.core.portable.atomic import open_replacement, sync_directory
@@ -18,6 +21,8 @@ from picluster.core.portable.descriptors import (
 )
 
 OLD_SUFFIX = ".old"
+ENV_FILE = re.compile(r"^\.env\.|\.env$")
+"""The usual names of files with the variables of an app."""
 
 
 def create_file(path: Path, text: str, mode: int) -> None:
@@ -55,6 +60,16 @@ def replace_file_without_backup(path: Path, data: bytes) -> None:
     """Replace a file's content atomically, without keeping the old content. This is meant for secrets."""
     path = path.resolve()
     _write_like(path, data, path)
+
+
+def ignore_in_git(folder: Path, paths: Iterable[str]) -> None:
+    """Add these files, by their paths within the folder, to its `.gitignore` (man 5 gitignore). Raises OSError."""
+    file = folder / ".gitignore"
+    content = file.read_bytes() if file.exists() else b""
+    patterns = (os.fsencode("/" + re.sub(r"[\\*?[ ]", r"\\\g<0>", path)) for path in dict.fromkeys(paths))
+    if lines := b"".join(pattern + b"\n" for pattern in patterns if pattern not in content.splitlines()):
+        with file.open("ab") as stream:
+            stream.write(lines if content.endswith(b"\n") or not content else b"\n" + lines)
 
 
 def _write_like(path: Path, data: bytes, original: Path) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from picluster.apps.compose.draft import join_name_parts, normalize_project_name
+from picluster.apps.compose.environment import list_env_files
 from picluster.apps.compose.project import COMPOSE_FILE_NAMES, ComposeProject
 from picluster.apps.compose.variables import parse_environment_file, set_variables
 from picluster.apps.moves.commands.image_pinning import BUILT_IMAGE_PREFIX
@@ -145,6 +146,8 @@ class _ComposeCopy:
         if differences := find_differences(compose, self._facts):
             problem = f"Docker's containers differ from the Compose file in {describe_differences(differences)}"
             raise PiclusterError(f"{problem}. Update the file to the settings you want, then run docker compose up -d there")
+        services = (keys for keys in _get_services(compose).values() if isinstance(keys, dict))
+        self._files.ignore_variables_in_git(path for keys in services for path in list_env_files(keys))
         return compose
 
     def _read_compose(self) -> ComposeProject:

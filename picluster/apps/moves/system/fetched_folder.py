@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import io
+import os
 import posixpath
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from picluster.apps.compose.project import OUTSIDE, ProjectFolder
@@ -13,6 +14,7 @@ from picluster.apps.moves.projects import OldMount, OldProject
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import is_within
 from picluster.core.portable.permissions import make_private_directory
+from picluster.core.system.files import ENV_FILE, ignore_in_git
 from picluster.services.install.seed_archives import MOST_FILES, MOST_PACKED_BYTES, NOT_BROUGHT, NOT_BROUGHT_TEXT
 
 FETCH = f"""[ -e "$1" ] || exit 0
@@ -81,6 +83,13 @@ class FetchedFolder(ProjectFolder):
     def read_remote_text(self, path: str) -> str:
         """Return the text of a file on the host without storing it here, or an empty string if it is gone."""
         return self._host.run_script('[ ! -f "$1" ] || cat -- "$1"', self._locate_on_host(path))
+
+    def ignore_variables_in_git(self, env_files: Iterable[str]) -> None:
+        """Have git ignore each `.env` here, and these files, as the Compose file names them."""
+        named = (Path(os.path.normpath(ProjectFolder.resolve_path(self, path))) for path in env_files)
+        files = (*named, *(file for file in sorted(self.path.rglob("*")) if ENV_FILE.search(file.name)))
+        inside = (file for file in files if file.is_relative_to(self.path) and file.is_file())
+        ignore_in_git(self.path, (file.relative_to(self.path).as_posix() for file in inside))
 
     def write(self, name: str, content: bytes) -> None:
         """Write a file into the local folder, readable only by its owner."""

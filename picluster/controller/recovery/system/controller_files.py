@@ -18,6 +18,7 @@ from picluster.backup.repository import FOLDER, TAG
 from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.permissions import make_private_directory
 from picluster.core.portable.processes import start
+from picluster.core.system.files import ENV_FILE, ignore_in_git
 from picluster.errors import BackupError
 from picluster.provision.secrets import SUFFIX
 from picluster.services.install.seed_archives import NOT_BROUGHT, has_other_files
@@ -64,7 +65,7 @@ def archive_in_repository(place: str, password: str) -> bytes:
 
 def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes = b"") -> Path:
     """Write the files of the decrypted archive into the folder, and return the path of the inventory. The folder of the
-    secrets is made private, and gets a `.gitignore` for everything in it.
+    secrets is made private, and gets a `.gitignore` for everything in it. Git also ignores each `.env` file.
 
     Only files that came from `earlier_archive` are replaced. Raises BackupError, before anything is written, if others are
     in the way; and OSError.
@@ -84,6 +85,7 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
     inventory = next(name for name in files if name.with_suffix(SUFFIX) == PurePosixPath(secrets) and name.suffix != ".json")
     make_private_directory(folder / secrets)
     files[PurePosixPath(secrets, ".gitignore")] = b"*\n", 0o600
+    ignore_in_git(folder, (str(name) for name in files if ENV_FILE.search(name.name) and name.parts[0] != secrets))
     # The inventory comes last, so that other commands find none that lacks its files.
     for name, (content, mode) in sorted(files.items(), key=lambda entry: entry[0] == inventory):
         (folder / name).parent.mkdir(mode=0o700 if name.parts[0] == secrets else 0o777, parents=True, exist_ok=True)
