@@ -79,7 +79,8 @@ def run(options: ImportOptions) -> int:
     new_volumes = tuple(volume for volume in imported.volumes if volume.name not in existing_volumes)
     imported = replace(imported, changed=(*imported.changed, *_list_volume_notes(project, imported, existing_volumes, node)))
     if options.dry_run and not options.json:
-        print(text)
+        new_address = answers["address"] if is_new else ""
+        print(format_imported_sections(imported, address, node, new_address, existing_volumes, is_printed=True))
         show_lines(*describe_conversion_notes(imported), *backup_lines, survival)
         return 0
     replaceable_names = {name for service in replaced for _, name in (*service.files, *service.secrets)}

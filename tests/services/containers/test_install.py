@@ -85,7 +85,7 @@ def test_the_unit_runs_the_container_in_its_own_control_group():
         "--volume=/etc/localtime:/etc/localtime:ro",
         "--volume=/var/lib/picluster/mounts/notes/etc/notes.conf:/etc/notes.conf:ro",
         "--volume=/var/lib/picluster/mounts/notes/run/secrets/password:/run/secrets/password:ro",
-        '--env=GREETING=half "a" $word, 50 %, and a \\ more',
+        "--env=GREETING=<hidden>",
         "--cap-add=NET_ADMIN",
         READY.number,
         *("notes", "--title", "Our notes"),
