@@ -1,6 +1,7 @@
 """An app is added as Docker runs it, and compared again before it moves. Docker's answers are written by hand here."""
 
 import json
+import subprocess
 import tomllib
 from contextlib import nullcontext
 
@@ -117,26 +118,26 @@ def old(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("keys", "place"),
+    "keys",
     [
-        ("environment: ['MODE=${MODE:-open}']", ".env"),
-        ("environment: {MODE: '${OTHER:?}'}", ".env"),
-        ("environment: [MODE]", ".env"),
-        ("environment: [MODE=open, GONE=1]", "compose.yml"),
-        ("env_file: more.env", "compose.yml"),
-        ("env_file: more.env\n    environment: [GONE=2]", "compose.yml"),
-        ("env_file: missing.env", "compose.yml"),
-        ("", "compose.yml"),
+        "environment: ['MODE=${MODE:-open}']",
+        "environment: {MODE: '${OTHER:?}'}",
+        "environment: [MODE]",
+        "environment: [MODE=open, GONE=1]",
+        "env_file: more.env",
+        "env_file: more.env\n    environment: [GONE=2]",
+        "env_file: missing.env",
+        "",
     ],
 )
-def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys, place):
+def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys):
     old.write("compose.yml", f"{FILE}    {keys}\n")
     old.write("more.env", "MODE=open\nGONE=1")
     old.run("web", "MODE=closed")
     assert f"notes/{place} gets Docker's values" in old.add()
     assert (old.variables, old.check()) == ({"MODE": "closed"}, [])
     assert (old.path.parent / "notes/compose.yml").read_text().startswith(FILE)
-    old.edit(place, "closed", "later")
+    old.edit(".env", "closed", "later")
     assert (old.variables, old.check()) == ({"MODE": "later"}, ["notes migrates with the edits to the variable MODE of web"])
 
 
@@ -160,7 +161,7 @@ def test_only_the_used_variables_of_an_env_file_come_along(old):
     old.run("web", "MODE=closed", labels={"project.environment_file": f"{old.folder.parent}/global.env"})
     old.add()
     assert (old.path.parent / "notes/.env").read_text() == "# mine\nA=clo\nB=sed\n"
-    assert sorted(file.name for file in (old.path.parent / "notes").iterdir()) == [".env", "compose.yml"]
+    assert sorted(file.name for file in (old.path.parent / "notes").iterdir()) == [".env", ".gitignore", "compose.yml"]
 
 
 def test_the_variables_of_casaos_are_found_in_paths_and_ports(old):
@@ -399,3 +400,16 @@ def test_an_image_whose_record_docker_has_dropped_gets_a_fix():
 
     with pytest.raises(PiclusterError, match="docker compose up -d --force-recreate"):
         Host("old", ()).inspect_image("sha256:00")
+
+
+@pytest.mark.needs("git")
+def test_git_would_commit_no_value_of_a_variable(old):
+    old.write("compose.yml", f"{FILE}    env_file: ['my settings/[a]', ../shared.env]\n")
+    old.write("my settings/[a]", "FIRST=sesame-1")
+    old.write("../shared.env", "SECOND=sesame-2")
+    old.run("web", "FIRST=sesame-1", "SECOND=sesame-2", "CLAIM=sesame-3")
+    assert "sesame" not in old.add()
+    assert sorted(old.variables.values()) == ["sesame-1", "sesame-2", "sesame-3"]
+    script = "git init -q && git add -A && git grep --cached -l -e sesame -e services:"
+    found = subprocess.run(script, shell=True, cwd=old.path.parent / "notes", capture_output=True, text=True, check=True)
+    assert found.stdout.split() == ["compose.yml"]

@@ -98,3 +98,10 @@ def test_the_files_of_the_last_up_replace_those_of_the_backup(tmp_path, monkeypa
     assert lost_controller.restore_controller_files(str(tmp_path), tmp_path).read_text() == text
     assert (tmp_path / "home.secrets" / HAD_DATA).exists(), "up must not begin empty on new cards"
     assert "[nodes.pi3]" in (tmp_path / "home.secrets/applied.json").read_text(), "the first edit must count as one"
+
+
+def test_git_ignores_the_variables_of_recovered_apps(tmp_path):
+    (tmp_path / ".gitignore").write_text("*.old")
+    for _ in range(2):
+        unpack_controller_files(pack(("app/.env", 0o600), ("app/db.env", 0o644), ("app/compose.yml", 0o644)), tmp_path)
+    assert (tmp_path / ".gitignore").read_text() == "*.old\n/app/.env\n/app/db.env\n"

@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from picluster.apps.compose.draft import choose_unused_name
-from picluster.apps.compose.environment import is_secret
 from picluster.apps.compose.merging import convert_to_mapping
 from picluster.apps.compose.section import HOME_FOLDERS
 from picluster.apps.moves.projects import OldContainer
@@ -33,7 +32,7 @@ DEPLOY_KEYS = {
 class Correction:
     """An editable copy of a Compose file's content, into which Docker's settings are taken.
 
-    `content` is the corrected file, and `new_variables` has the passwords that it expects in `.env`.
+    `content` is the corrected file, and `new_variables` has the values that it expects in `.env`.
     """
 
     def __init__(
@@ -111,16 +110,20 @@ class Correction:
     def _format_variable(self, container: OldContainer, name: str) -> str:
         """Return the Compose text for the value of a container's variable: the escaped value, or a `${NAME}` from `.env`.
 
-        A password is added to `new_variables` for `.env`, unless other containers would get it from there.
+        The value may be a secret, so it goes into `new_variables`, unless other containers would get it from there.
         """
         value = container.variables[name]
         if self._variables.get(name) == value and name.isidentifier() and name not in HOME_FOLDERS:
             return f"${{{name}}}"
         environment_files = (str((service or {}).get("env_file")) for service in self.content["services"].values())
-        if not is_secret(name, value) or any(re.search(r"(?<![\w-])\.env", files) for files in environment_files):
+        if not value or any(re.search(r"(?<![\w-])\.env", files) for files in environment_files):
             return value.replace("$", "$$")
         variable = re.sub(r"\W|^\d", "_", name, flags=re.ASCII)
-        while variable in self._taken_names or self.new_variables.setdefault(variable, value) != value:
+        while (
+            variable.startswith("COMPOSE_")
+            or variable in self._taken_names
+            or self.new_variables.setdefault(variable, value) != value
+        ):
             variable = f"DOCKER_{variable}"
         return f"${{{variable}}}"
 
