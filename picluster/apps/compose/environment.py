@@ -145,14 +145,6 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
     secrets: dict[str, str] = {}
     long_secrets: dict[str, str] = {}
     from_files = FileValues(section, {name: value or "" for name, value in variables.items()})
-
-    def is_kept_apart(name: str, value: str) -> bool:
-        if is_secret(name, value):
-            return True
-        if stack.target.is_app:
-            return has_secret(value, section.variables)
-        return bool(value) and "\n" not in value and from_files.are_in_variable(name, value)
-
     for name, value in variables.items():
         path = (*section.path_of("environment"), name)
         if value is None:
@@ -164,7 +156,7 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
             stack.notes.add_mistake(
                 path, "its value contains control characters", "Put it in a file, if the program can read one"
             )
-        elif not is_kept_apart(name, value):
+        elif not _is_kept_apart(name, value, section, stack, from_files):
             draft.environment[name] = replace_fixed_addresses(value, stack.new_addresses)
         elif "\n" not in value.removesuffix("\n"):
             secrets[name] = value.removesuffix("\n")
@@ -188,6 +180,13 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
         draft.container = replace(
             draft.container, environment_files=(mounted_file_path(draft.name, f"/run/secrets/{file}"),)
         )
+
+
+def _is_kept_apart(name: str, value: str, section: Section, stack: Stack, from_files: FileValues) -> bool:
+    """An import writes its other variables into the owner's inventory."""
+    if stack.target.is_app:
+        return is_secret(name, value) or has_secret(value, section.variables)
+    return is_secret(name, value) or (bool(value) and "\n" not in value and from_files.are_in_variable(name, value))
 
 
 def replace_fixed_addresses(text: str, new_addresses: Mapping[str, str]) -> str:

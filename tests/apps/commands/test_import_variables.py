@@ -37,3 +37,25 @@ def test_text_that_the_terminal_cannot_show_is_escaped(tmp_path, monkeypatch):
     words = ["-i", str(tmp_path / "home.toml"), "--dry-run", "--yes", "--set", "address=192.168.1.99"]
     assert main(["services", "import", str(tmp_path), *words]) == 0
     assert rb"K\xfcche" in shown.getvalue()
+
+
+def test_no_value_from_there_is_printed_or_written_into_the_inventory(tmp_path, capsys):
+    (tmp_path / "home.toml").write_text(INVENTORY)
+    (tmp_path / ".env").write_text("CLAIM=sesame-one\nWORD=sesame-two\n")
+    (tmp_path / "compose.yml").write_text("services: {app: {image: app, command: 'go $WORD', environment: [CLAIM, TZ=UTC]}}")
+    words = [
+        "services",
+        "import",
+        str(tmp_path),
+        "-i",
+        str(tmp_path / "home.toml"),
+        "--yes",
+        "--set",
+        "address=192.168.1.99",
+    ]
+    assert main([*words, "--dry-run"]) == main(words) == 0
+    said = "".join(capsys.readouterr())
+    assert "sesame" not in said
+    assert 'TZ = "UTC"' in said
+    assert "appears in the command" in said
+    assert "sesame-one" not in (tmp_path / "home.toml").read_text()
