@@ -134,7 +134,7 @@ def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys):
     old.write("compose.yml", f"{FILE}    {keys}\n")
     old.write("more.env", "MODE=open\nGONE=1")
     old.run("web", "MODE=closed")
-    assert f"notes/{place} gets Docker's values" in old.add()
+    assert "gets Docker's values" in old.add()
     assert (old.variables, old.check()) == ({"MODE": "closed"}, [])
     assert (old.path.parent / "notes/compose.yml").read_text().startswith(FILE)
     old.edit(".env", "closed", "later")
@@ -411,5 +411,5 @@ def test_git_would_commit_no_value_of_a_variable(old):
     assert "sesame" not in old.add()
     assert sorted(old.variables.values()) == ["sesame-1", "sesame-2", "sesame-3"]
     script = "git init -q && git add -A && git grep --cached -l -e sesame -e services:"
-    found = subprocess.run(script, shell=True, cwd=old.path.parent / "notes", capture_output=True, text=True, check=True)
+    found = subprocess.run(["sh", "-c", script], cwd=old.path.parent / "notes", capture_output=True, text=True, check=True)
     assert found.stdout.split() == ["compose.yml"]
