@@ -19,6 +19,8 @@ LAYER = "layer"
 """The key of the digest of a container's settings, against which a guess at a value could be tested."""
 PRIVATE_SETTINGS = "private"
 """The key that lists what is private besides the variables."""
+NO_EVENTS = "PICLUSTER_NO_EVENTS"
+"""A unit sets this variable if its container has private labels. Podman's events would put them into the journal."""
 OPTION = re.compile(
     r"(?:(?P<pairs>--env|--label|--annotation)=|(?P<short>-[el])=?)(?P<name>(?!picluster\.)[^=]+)=(?P<value>.*)"
     r"|--entrypoint=(?P<program>.*)",

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from picluster.core.private_values import is_hidden, parse_values
+from picluster.core.private_values import NO_EVENTS, is_hidden, parse_values
 from picluster.services.containers.unit_settings import UnitSettings, replace_in_settings
 
 LABEL_NAME = re.compile(r"\w[\w./-]*")
@@ -31,14 +31,19 @@ def reveal_settings(settings: UnitSettings) -> UnitSettings:
         raise OSError(f"{settings.values_file} is missing or damaged. Run picluster up") from None
 
 
+def list_event_options() -> list[str]:
+    """Return the options for each call of Podman that starts, stops or removes the container of this unit."""
+    return ["--events-backend=none"] if NO_EVENTS in os.environ else []
+
+
 @contextmanager
 def pass_privately(words: Sequence[str], image: str) -> Iterator[list[str]]:
     """Yield the arguments of `podman run` with its variables and labels in files, which exist during the block.
 
     Every user can read a command line. A variable that fits no line of a file comes from Podman's own environment.
     """
-    position = words.index(image)
-    options = []
+    position = words.index(image) if image in words else 0
+    options = list_event_options()
     variables: dict[str, str | None] = {}
     labels: dict[str, str] = {}
     for word in words[:position]:

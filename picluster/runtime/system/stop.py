@@ -13,6 +13,7 @@ from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
 from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
+from picluster.runtime.system.private_values import list_event_options
 from picluster.runtime.system.programs import report_failure
 from picluster.services.containers.unit_settings import UnitSettings
 
@@ -21,7 +22,7 @@ KILLED = 137
 
 
 def remove_container(name: str, stop_s: int) -> None:
-    run("podman", "rm", "--force", "--ignore", f"--time={stop_s}", name)
+    run("podman", "rm", *list_event_options(), "--force", "--ignore", f"--time={stop_s}", name)
     remove_file(CONTAINER_MARK.format(name))
 
 
@@ -52,7 +53,7 @@ def stop_container(name: str, settings: UnitSettings) -> int:
             if not has_podman_layer(name):
                 remove_container(name, settings.stop_s)
                 return 0
-    run("podman", "stop", "--ignore", f"--time={settings.stop_s}", name)
+    run("podman", "stop", *list_event_options(), "--ignore", f"--time={settings.stop_s}", name)
     return 0
 
 

@@ -12,7 +12,7 @@ from functools import lru_cache
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import IMAGES, WORDS_FILE, Container, container_unit_name, health_file, list_mount_units
 from picluster.core.model.services import STOP_S, RunMode, Service
-from picluster.core.private_values import LAYER, hide_keys
+from picluster.core.private_values import LAYER, NO_EVENTS, hide_keys
 from picluster.core.unit_steps import format_runtime_command
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
@@ -205,6 +205,7 @@ def build_unit(
         "Type=notify",
         "NotifyAccess=all",
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
+        *([f"Environment={NO_EVENTS}=1"] if "--label" in container.private_settings or container.secret_options else []),
         *(f"EnvironmentFile={mount.source}" for mount in container.mounts if mount.target == WORDS_FILE),
         f"ExecStart={format_runtime_command('start', service.name)}",
         f"ExecStop={format_runtime_command('stop', service.name)}",

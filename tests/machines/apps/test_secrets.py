@@ -1,6 +1,7 @@
 """Marked values under random names reach their containers, and nothing that an ordinary user or a reader of output sees."""
 
 import json
+import re
 import secrets
 import threading
 from contextlib import contextmanager, suppress
@@ -52,7 +53,15 @@ find / -xdev \\( -path /usr/lib -o -path /usr/share/doc -o -path /usr/bin -o -pa
 find /run /tmp /dev/shm /srv /var/lib/picluster-volumes/*/ -type f -size -20M -print0 | xargs -0 grep -ls "$pattern"
 systemctl show '*' | grep "$pattern"; true"""
 REPORTS = (
-    *("check", "check --json", "check --expand", "up --dry-run --diff", "up --dry-run --json", "status --json", "ps --json"),
+    *(
+        "check",
+        "logs notes --all",
+        "check --expand",
+        "up --dry-run --diff",
+        "up --dry-run --json",
+        "status --json",
+        "ps --json",
+    ),
     *("events", "doctor --json", "doctor --report", "rollback notes --dry-run --json"),
 )
 
@@ -115,6 +124,8 @@ def test_marked_secrets_reach_their_containers_and_nothing_else(stage):
         for line in REPORTS:
             assert run(line, None)
         assert MARK not in status_page(stage)
+        written = {"written", "lines", "service"}  # in the Compose file or the inventory
+        assert set(re.findall(rf"{MARK}-(\w+)", stage.picluster("check", "--json").text)) == written
         run("rollback notes --yes")
         assert read_variable("file") == "first"
         run("move notes pi2")
@@ -127,5 +138,6 @@ def test_marked_secrets_reach_their_containers_and_nothing_else(stage):
     own_data = "/given"  # the app has written that file itself
     for name in stage.names:
         assert [file for file in search(stage, name, "nobody") if not file.endswith(own_data)] == [], name
+        assert [line for line in stage.pi(name).run("journalctl", "--output=export").splitlines() if MARK in line] == []
     assert any("/var/lib/picluster/mounts/" in file for file in search(stage, "pi2", "root")), "the search works"
     assert search(stage, "pi3", "root") == []
