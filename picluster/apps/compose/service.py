@@ -192,7 +192,7 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         elif arguments:
             draft.container = replace(draft.container, entrypoint=tuple(arguments))
         if not stack.target.is_app and (has_password(arguments) or FileValues(section, {}).are_in_key(key, arguments)):
-            problem = "a password or a value from .env appears in the command, and therefore in the inventory"
+            problem = "a value from .env or a password appears in the command, and therefore in the inventory"
             section.notes.add_difference(
                 section.path_of(key), problem, "Have the program read it from a variable or a file, if it can"
             )

@@ -1,7 +1,6 @@
 """Each key of `[apps.NAME]`, and the sections that it becomes (docs/guides/compose.md)."""
 
 import re
-import tomllib
 from ipaddress import ip_address, ip_network
 
 import pytest
@@ -10,8 +9,10 @@ from picluster.errors import InventoryError
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.files import read_inventory
 from picluster.inventory.keys import collect_inventory_keys
+from picluster.inventory.stored import StoredInventory
 from picluster.inventory.toml.writer import write_section
 from picluster.services.containers.podman_command import format_podman_options
+from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.links.peers import list_linked_hosts
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
@@ -30,7 +31,8 @@ def app_of(desk):
 
 
 def sections(desk, kind):
-    return tomllib.loads(app_of(desk).sections).get(kind, {})
+    values = collect_all_values(read_inventory(desk.path).services)
+    return reveal_inventory(StoredInventory.read(app_of(desk).sections), values).tables.get(kind, {})
 
 
 @cases(

@@ -2,6 +2,7 @@
 
 import io
 import tarfile
+from dataclasses import replace
 
 import pytest
 
@@ -9,7 +10,6 @@ from picluster.apps.compose.draft import ConversionTarget
 from picluster.backup.secrets import SecretMakers, prepare_backup_material
 from picluster.core.system.files import create_file
 from picluster.errors import InventoryError
-from picluster.inventory import load
 from picluster.inventory.apps import apps_of, find_service_with_data, services_named
 from picluster.inventory.editing import add_node_to_inventory
 from picluster.inventory.export import export_inventory_json
@@ -18,6 +18,7 @@ from picluster.inventory.loader import list_inventory_warnings
 from picluster.provision.secrets import Secrets
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.podman_command import format_podman_options
+from picluster.services.containers.private_values import collect_all_values, load_revealed
 from picluster.services.install.service_files import read_service_files
 from tests.apps.compose.folder import HOME, converted
 from tests.podman import settings_of
@@ -87,10 +88,16 @@ def test_all_data_is_in_one_copied_volume(desk):
     }
 
 
+def drop_marks(service):
+    """Nodes hide all variables, and so need not know which of them come from files."""
+    return replace(service, container=replace(service.container, private_settings=()))
+
+
 def test_nodes_get_the_same_services_without_the_compose_file_and_its_passwords(desk):
     inventory, text = read_for_nodes(desk.path)
-    theirs = load(text.decode(), "/etc/picluster/cluster.toml")
-    assert (theirs.services, theirs.configuration) == (inventory.services, inventory.configuration)
+    theirs = load_revealed(text.decode(), collect_all_values(inventory.services))
+    assert theirs.configuration == inventory.configuration
+    assert list(map(drop_marks, theirs.services)) == list(map(drop_marks, inventory.services))
     assert "sesame" not in text.decode() + export_inventory_json(inventory) + repr(inventory)
     assert read_service_files(inventory, desk.path, Secrets(desk.folder / "home.secrets")).secrets == {
         "news-db.env": b"POSTGRES_PASSWORD=sesame\n"

@@ -189,7 +189,6 @@ environment:
   KEYBOARD: de"""
     found, imported = service(keys, {".env": "KEY=sesame\n", "db.env": "WEBPASSWORD='sesame'\nUSER=app\nKEYBOARD=us\n"})
     assert found["environment"] == {
-        "USER": "app",
         "KEYBOARD": "de",
         "PASSWORD_FILE": "/run/secrets/a",
         "RANDOM_ROOT_PASSWORD": "yes",
@@ -198,6 +197,7 @@ environment:
     assert found["options"] == [f"--env-file={mounted_file_path('app', '/run/secrets/app.env')}"]
     assert imported.secrets["app.env"].splitlines() == [
         "WEBPASSWORD=sesame",
+        "USER=app",
         "DB_PASSWORD=open sesame",
         "API_KEY=sesame",
         "DATABASE_URL=postgres://app:sesame@db/app",
@@ -251,8 +251,8 @@ def test_a_command_keeps_its_empty_words_and_its_lines():
 
 def test_files_of_variables_use_earlier_ones_unless_they_are_raw():
     files = {"a.env": "A=a", "b.env": "B=$A", "c.env": "C=$A #c"}
-    found, _ = service("env_file: [a.env, b.env, {path: c.env, format: raw}]", files)
-    assert found["environment"] == {"A": "a", "B": "a", "C": "$A #c"}
+    _, imported = service("env_file: [a.env, b.env, {path: c.env, format: raw}]", files)
+    assert imported.secrets["app.env"] == "A=a\nB=a\nC=$A #c\n"
 
 
 @pytest.mark.parametrize(

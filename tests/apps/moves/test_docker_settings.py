@@ -412,4 +412,4 @@ def test_git_would_commit_no_value_of_a_variable(old):
     assert sorted(old.variables.values()) == ["sesame-1", "sesame-2", "sesame-3"]
     script = "git init -q && git add -A && git grep --cached -l -e sesame -e services:"
     found = subprocess.run(["sh", "-c", script], cwd=old.path.parent / "notes", capture_output=True, text=True, check=True)
-    assert found.stdout.split() == ["compose.yml"]
+    assert found.stdout.split() == ["compose.yml", "compose.yml.original"]

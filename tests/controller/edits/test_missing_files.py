@@ -9,8 +9,9 @@ from picluster.controller.edits.holdings import EditSituation, Holdings
 from picluster.controller.edits.verdict import judge_edit
 from picluster.errors import InventoryError
 from picluster.inventory.files import read_for_nodes
-from picluster.inventory.stored import load_installed
+from picluster.inventory.stored import StoredInventory, load_installed
 from picluster.provision.secrets import Secrets
+from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.install.service_files import read_service_files
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
@@ -64,7 +65,9 @@ def clone(desk, *, without):
 
 
 def install(desk):
-    return read_for_nodes(desk.path)[1].decode()
+    """With the values, as releases up to 0.9.0 have stored them."""
+    inventory, content = read_for_nodes(desk.path)
+    return reveal_inventory(StoredInventory.read(content.decode()), collect_all_values(inventory.services)).to_text()
 
 
 def hold(text, installed_s=0.0):
