@@ -10,8 +10,11 @@ import tarfile
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from picluster.core.private_values import format_values
 from picluster.inventory import load
+from picluster.runtime.system.private_values import reveal_settings
 from picluster.services.containers.install import format_container_unit
+from picluster.services.containers.private_values import collect_values, values_path
 from picluster.services.containers.unit_settings import SETTING, parse_settings
 from tests.patience import until
 from tests.provision.example_nodes import INVENTORY
@@ -60,7 +63,7 @@ def settings_of(unit):
 
 def list_released_start_words(unit):
     """The arguments of the step by which a unit of 0.8.0 has started this container."""
-    settings = settings_of(unit)
+    settings = reveal_settings(settings_of(unit))
     preparations = (word for one in settings.preparations for word in (*one, *[""] * (one[0] == "renew")))
     step = "run-once" if settings.is_oneshot else "start"
     return [step, words(unit, "ExecStart")[2], settings.image, settings.user, *preparations, "--", *settings.podman]
@@ -100,6 +103,9 @@ class Podman:
         """Runs the unit's command for the last service of this part of an inventory, in the foreground, and without the
         network. Returns its output. `before_podman` is a shell line that runs just before Podman."""
         unit = self.script.redirect(unit_of(text, number, declared))
+        service = load(INVENTORY + text, "home.toml").services[-1]
+        values = self.script.write(values_path(service.name)[1:], format_values(collect_values(service.container)).decode())
+        unit = unit.replace(values_path(service.name), str(values))
         self.script.stand_in("late-podman", f'{before_podman}\nexec podman "$@"')
         here = {"/usr/bin/podman": "late-podman", "--detach": "--network=none", "--sdnotify=conmon": "--sdnotify=ignore"}
         for word, replacement in here.items():

@@ -6,10 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.core.private_values import format_values
-from picluster.inventory import load
-from picluster.services.containers.private_values import collect_values, values_path
-from tests.podman import INVENTORY, own_podman
+from tests.podman import own_podman
 
 pytestmark = [
     pytest.mark.slow,
@@ -32,11 +29,6 @@ def test_a_container_gets_each_value_and_podman_s_command_line_has_none():
     with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman:  # Podman wants short paths
         text = '[services.app]\nimage = "app:1"\naddress = "web"\ncommand = ["env", "-0"]\n'
         text += "".join(f"environment.{json.dumps(name)} = {json.dumps(value)}\n" for name, value in VARIABLES.items())
-        [service] = load(INVENTORY + text, "home.toml").services
-        (file := podman.script.root / values_path("app")[1:]).parent.mkdir(parents=True)
-        file.write_bytes(format_values(collect_values(service.container)))
-        redirect = podman.script.redirect
-        podman.script.redirect = lambda unit: redirect(unit.replace(values_path("app"), str(file)))
         output = podman.start(text, podman.image(), before_podman=f'echo "$@" >{place}/words')
         assert VARIABLES.items() <= dict(pair.split("=", 1) for pair in output.split("\0") if pair).items()
         assert "m4rked" not in Path(place, "words").read_text()
