@@ -5,10 +5,11 @@ import json
 
 import pytest
 
-from picluster.inventory import load
 from picluster.inventory.files import read_for_nodes
 from picluster.services.containers.json_form import collect_version_settings
+from picluster.services.containers.private_values import collect_all_values, load_revealed
 from tests.apps.compose.generated_apps import DIGESTS, SEEDS, write_app
+from tests.apps.compose.test_apps import drop_marks
 
 
 @pytest.fixture(scope="module")
@@ -16,9 +17,10 @@ def services(tmp_path_factory):
     """Return the services of all apps, by the side that has read them."""
     folder = tmp_path_factory.mktemp("apps")
     readings = [read_for_nodes(write_app(folder, seed)) for seed in SEEDS]
+    stored = [load_revealed(text.decode(), collect_all_values(inventory.services)) for inventory, text in readings]
     return {
-        "controller": [service for inventory, _ in readings for service in inventory.services],
-        "node": [service for _, text in readings for service in load(text.decode(), "node.toml").services],
+        "controller": [drop_marks(service) for inventory, _ in readings for service in inventory.services],
+        "node": [drop_marks(service) for inventory in stored for service in inventory.services],
     }
 
 

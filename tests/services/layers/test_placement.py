@@ -5,10 +5,10 @@ import json
 import pytest
 
 from picluster.backup.places import list_backed_up_services
-from picluster.inventory import load
 from picluster.inventory.apps import find_service_with_data
 from picluster.inventory.export import export_inventory_json
 from picluster.inventory.files import read_for_nodes, read_inventory, read_with_warnings
+from picluster.services.containers.private_values import collect_all_values, load_revealed
 from tests.apps.compose.folder import HOME
 
 APP = '[apps.news]\ncompose = "news"\naddress = "192.168.1.60"\nnodes = ["pi1", "pi2"]\n'
@@ -22,7 +22,7 @@ def read(folder, web=WEB, app=APP, cache="image: b"):
     (folder / "news/compose.yml").write_text(f"services: {{web: {{{web}}}, cache: {{{cache}}}}}")
     (folder / "home.toml").write_text(HOME + app)
     inventory = read_inventory(folder / "home.toml")
-    on_nodes = load(read_for_nodes(folder / "home.toml")[1].decode(), "home.toml")
+    on_nodes = load_revealed(read_for_nodes(folder / "home.toml")[1].decode(), collect_all_values(inventory.services))
     assert [service.layer for service in on_nodes.services] == [service.layer for service in inventory.services]
     return inventory
 
