@@ -99,6 +99,12 @@ class LocalCopy:
     """The files and images that the run leaves as the nodes have them, as those of other apps in `up NAME`."""
     admitted: Mapping[str, str] = field(default_factory=dict)
     """The command that removes each device and user that the run would let in, by the digest of its credential."""
+    own_with_values: Digests = field(default_factory=dict)
+    """The keys of its inventory as 0.9.0 has recorded them, with the values of containers. These are never stored."""
+
+    def _has_installed_value(self, name: str, newest: AppliedSettings) -> bool:
+        own = self.own.get(name)
+        return newest.digests.get(name) in (own, self.own_with_values.get(name, own))
 
     def choose_newest(self, on_nodes: Iterable[AppliedSettings]) -> AppliedSettings:
         """Return the newest record. Two copies may have used one number, each while other nodes were off.
@@ -130,7 +136,7 @@ class LocalCopy:
         installed = newest.digests.get(name)
         changed = newest.changed.get(name, 0)
         is_in_record = self.last.digests.get(name) == installed
-        if self.own.get(name) == installed or (is_in_record and not self.is_last_foreign):
+        if self._has_installed_value(name, newest) or (is_in_record and not self.is_last_foreign):
             return True
         if name == BACKUP_PASSWORD or name.startswith(AUTHORITY):
             return False  # a copy that lacks it makes a new one, which opens no backup, or which no device trusts
@@ -153,7 +159,7 @@ class LocalCopy:
         serials = (
             serial
             for name, serial in newest.changed.items()
-            if not is_file(name) and self.own.get(name) == newest.digests.get(name) and not self._goes_back(name, newest)
+            if not is_file(name) and self._has_installed_value(name, newest) and not self._goes_back(name, newest)
         )
         return max((newest.copies.get(self.secrets_name, -1), *serials))
 

@@ -40,12 +40,13 @@ from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.files import read_for_nodes
+from picluster.inventory.stored import StoredInventory
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import PRIVATE, Secrets
 from picluster.services.commands.container_images import open_container_images
-from picluster.services.containers.private_values import collect_all_values
+from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.install.service_files import seed_name
 from picluster.sites.access_lists import list_removal_commands
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS
@@ -91,6 +92,7 @@ class LocalFolder:
             asked=_describe_run({**_digest_text(self.material.inventory_text), **run_files}),
             waiting=frozenset(own_files.keys() - run_files.keys()),
             if_outdated=self.if_outdated,
+            own_with_values=_digest_with_values(self.own_inventory or self.inventory, self.own_text),
             admitted=dict(
                 list_removal_commands(self.inventory, self.installed_files.merge_into(self.material).service_secrets)
             ),
@@ -146,7 +148,9 @@ class _FolderWithoutFiles:
         copy = _read_copy(secrets)
         files = {name: digest for name, digest in copy.choose_newest(self.on_nodes).digests.items() if is_file(name)}
         known = {} if copy.is_last_foreign else copy.last.digests
-        own = _digest_text(read_for_nodes(self.session.path)[1]) | {name: known.get(name, "") for name in files}
+        inventory, own_text = read_for_nodes(self.session.path)
+        own = _digest_text(own_text) | {name: known.get(name, "") for name in files}
+        copy = replace(copy, own_with_values=_digest_with_values(inventory, own_text))
         return replace(copy, own=own | key, asked=_describe_run(_digest_text(self.text) | files | key))
 
     def store(self, applied: AppliedSettings) -> None:
@@ -226,6 +230,11 @@ def _read_with_files(session: Session, inventory: Inventory, text: bytes, own_te
 
 def _digest_text(text: bytes) -> dict[str, str]:
     return dict(digest_inventory(text.decode(errors="replace")))
+
+
+def _digest_with_values(inventory: Inventory, text: bytes) -> Digests:
+    stored = StoredInventory.read(text.decode(errors="replace"))
+    return digest_inventory(reveal_inventory(stored, collect_all_values(inventory.services)).to_text())
 
 
 def _digest_files(secrets: Secrets, files: Iterable[tuple[str, bytes]]) -> dict[str, str]:
