@@ -62,7 +62,7 @@ REPORTS = (
         "status --json",
         "ps --json",
     ),
-    *("events", "doctor --json", "doctor --report", "rollback notes --dry-run --json"),
+    *("events", "doctor --json", "doctor --report --yes", "rollback notes --dry-run --json"),
 )
 
 
