@@ -128,16 +128,16 @@ def test_marked_secrets_reach_their_containers_and_nothing_else(stage):
         assert set(re.findall(rf"{MARK}-(\w+)", stage.picluster("check", "--json").text)) == written
         run("rollback notes --yes")
         assert read_variable("file") == "first"
-        run("move notes pi2")
+        run("move notes --to pi2")
         stage.until(lambda: stage.pi("pi2").run("podman", "ps", "--quiet", "--filter=name=notes"), "notes runs on pi2")
         labels = stage.pi("pi2").run("podman", "inspect", "--format={{json .Config.Labels}}", "notes")
         assert json.loads(labels)["owner"] == f"{MARK}-label"
 
-    own_command = f"{OWN_COMMAND} {MARK}-label"
-    assert [line for line in lines if MARK in line.replace(own_command, "")] == []
+    leaks = [line for line in lines if MARK in line.replace(f"{OWN_COMMAND} {MARK}-label", "")]
     own_data = "/given"  # the app has written that file itself
     for name in stage.names:
-        assert [file for file in search(stage, name, "nobody") if not file.endswith(own_data)] == [], name
-        assert [line for line in stage.pi(name).run("journalctl", "--output=export").splitlines() if MARK in line] == []
+        leaks += [f"{name}: {file}" for file in search(stage, name, "nobody") if not file.endswith(own_data)]
+        leaks += [line for line in stage.pi(name).run("journalctl", "--output=export").splitlines() if MARK in line]
+    leaks += [f"pi3, as root: {file}" for file in search(stage, "pi3", "root")]
+    assert not leaks, "\n".join(leaks)
     assert any("/var/lib/picluster/mounts/" in file for file in search(stage, "pi2", "root")), "the search works"
-    assert search(stage, "pi3", "root") == []
