@@ -258,7 +258,7 @@ class UpRun:
         return replace(report, took_s=self._session.pool.working_s() - began_s)
 
     def _create_provisioner(self, inventory: Inventory, content: bytes) -> ClusterProvisioner:
-        return self._provisioners.create(self._settings, inventory, content, self._own_text)
+        return self._provisioners.create(self._settings, inventory, content, self._own_text, self._inventory)
 
     def _confirm(self, question: str) -> bool:
         """End the progress display, and return whether a trial may run on data that cannot be rolled back."""

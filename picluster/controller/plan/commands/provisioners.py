@@ -56,11 +56,13 @@ class ProvisionerFactory:
         self._confirm = confirm
         self._had_data = (session.path.with_suffix(".secrets") / HAD_DATA).exists()
 
-    def create(self, settings: UpSettings, inventory: Inventory, content: bytes, own_text: bytes) -> ClusterProvisioner:
+    def create(
+        self, settings: UpSettings, inventory: Inventory, content: bytes, own_text: bytes, own: Inventory
+    ) -> ClusterProvisioner:
         """Return the object that surveys and changes the nodes for this inventory, with its planner and its guard of edits.
 
-        `content` is the inventory's text for the nodes, and `own_text` that of the owner's file. Missing keys and
-        certificates are created, in a dry run only in a copy of the secrets.
+        `content` is the inventory's text for the nodes, and `own_text` that of the owner's inventory `own`. Missing
+        keys and certificates are created, in a dry run only in a copy of the secrets.
         """
         wants_services = not settings.only or "services" in settings.only
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
@@ -80,6 +82,7 @@ class ProvisionerFactory:
             settings.if_outdated,
             settings.installed_files,
             _list_updated_services(settings, inventory) if settings.names else None,
+            own,
         )
         edits = EditGuard(
             inventory,
