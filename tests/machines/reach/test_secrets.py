@@ -45,9 +45,9 @@ address = "notes"
 command = ["idle"]
 environment.{NAMES["service"]} = "{MARK}-service"
 """
-OWN_COMMAND = "sh -c echo"
-"""A program's arguments show in the list of processes, as with Docker, and so in Podman's while it starts the container."""
-SEARCH = f"""pattern={MARK}
+OWN_COMMAND = f"echo {MARK}-label >/log/given"
+"""A program's arguments show in the list of processes, as with Docker, and the journal notes Podman's command line."""
+SEARCH = f"""pattern='[{MARK[0]}]{MARK[1:]}'
 find / -xdev \\( -path /usr/lib -o -path /usr/share/doc -o -path /usr/bin -o -path /opt \\) -prune -o \\
     -type f -size -20M -print0 | xargs -0 grep -ls "$pattern"
 find /run /tmp /dev/shm /srv /var/lib/picluster-volumes/*/ -type f -size -20M -print0 | xargs -0 grep -ls "$pattern"
@@ -133,11 +133,12 @@ def test_marked_secrets_reach_their_containers_and_nothing_else(stage):
         labels = stage.pi("pi2").run("podman", "inspect", "--format={{json .Config.Labels}}", "notes")
         assert json.loads(labels)["owner"] == f"{MARK}-label"
 
-    leaks = [line for line in lines if MARK in line.replace(f"{OWN_COMMAND} {MARK}-label", "")]
+    for name in stage.names:
+        lines.update(stage.pi(name).run("journalctl", "--output=export").splitlines())
+    leaks = [line for line in lines if MARK in line.replace(OWN_COMMAND, "")]
     own_data = "/given"  # the app has written that file itself
     for name in stage.names:
         leaks += [f"{name}: {file}" for file in search(stage, name, "nobody") if not file.endswith(own_data)]
-        leaks += [line for line in stage.pi(name).run("journalctl", "--output=export").splitlines() if MARK in line]
     leaks += [f"pi3, as root: {file}" for file in search(stage, "pi3", "root")]
     assert not leaks, "\n".join(leaks)
     assert any("/var/lib/picluster/mounts/" in file for file in search(stage, "pi2", "root")), "the search works"
