@@ -115,6 +115,10 @@ class ProvisionError(PiclusterError, RuntimeError):
     """Provisioning a node failed, or software for it is not available. Steps that were completed before stay in place."""
 
 
+class OlderClusterError(PiclusterError):
+    """A node needs `picluster upgrade` first. This ends the command, which must not take the node for a dead one."""
+
+
 class PowerError(PiclusterError, RuntimeError):
     """A node's power was not switched, or its state is unknown. The message has the device, the request and the answer."""
 

@@ -140,22 +140,6 @@ def find_installed_services(
     return InstalledServices(running, differences, tables=tables, values=values) if differences else InstalledServices()
 
 
-def find_services_without_layers(nodes: Iterable[Holdings], inventory: Inventory, content: bytes) -> InstalledServices:
-    """Return the services that the Pis run if any still lacks its layer or a volume, or else an empty value.
-
-    An upgrade keeps these. A layer, or the data of an image, may need a new volume. Only `up` gives that to all nodes.
-    """
-    installed = find_installed_services(nodes, content, inventory=inventory)
-    running = read_installed(installed.text)
-    wanted = {service.name: service for service in inventory.services if service.container}
-    lacks_storage = any(
-        (new.layer and not old.layer) or (new.app not in apps_of(inventory) and len(new.volumes) > len(old.volumes))
-        for old in (running.services if running else ())
-        if (new := wanted.get(old.name))
-    )
-    return installed if lacks_storage else InstalledServices()
-
-
 def find_installed_services_except(
     names: Collection[str], nodes: Iterable[Holdings], inventory: Inventory, content: bytes
 ) -> InstalledServices:

@@ -44,7 +44,7 @@ def run(options: ResetOptions) -> int:
     path, inventory = open_inventory(options.inventory)
     nodes = select_nodes(inventory, (options.node,))
     [node] = nodes
-    with lock_cluster(path, "reset"), open_session(path, inventory, choose_watcher(nodes)) as session:
+    with lock_cluster(path, "reset"), open_session(path, inventory, choose_watcher(nodes), accepts_older=True) as session:
         pool = session.pool
         if not options.force:
             require_majority_without(pool, inventory, node)

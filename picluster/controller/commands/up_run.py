@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from picluster.agent.clients.cluster import Cluster
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.controller.plan.commands.backup_history import record_history
 from picluster.controller.plan.commands.backup_offer import offer_backup
-from picluster.controller.plan.commands.installed_services import fetch_services_without_layers, keep_other_apps
+from picluster.controller.plan.commands.installed_services import keep_other_apps
 from picluster.controller.plan.commands.plan_consent import confirm_plan, list_unconfirmed_older_images
 from picluster.controller.plan.commands.provisioners import ProvisionerFactory
 from picluster.controller.plan.commands.sudo_offer import offer_passwordless_sudo
@@ -20,7 +19,6 @@ from picluster.controller.plan.new_apps import find_new_apps
 from picluster.controller.plan.parts import PARTS
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import ClusterProvisioner, Survey
-from picluster.controller.plan.upgrade import Upgrade, would_strand_layers
 from picluster.core.console.dialogue import show_message
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
@@ -51,7 +49,7 @@ class UpRound:
 
 
 @frozen_dataclass
-class _PlannedRound:
+class PlannedRound:
     inventory: Inventory
     content: bytes
     """The inventory's text for the nodes."""
@@ -135,11 +133,11 @@ class UpRun:
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
 
-    def _plan(self, inventory: Inventory, content: bytes, limit: Sequence[str]) -> _PlannedRound:
+    def _plan(self, inventory: Inventory, content: bytes, limit: Sequence[str]) -> PlannedRound:
         up = self._create_provisioner(inventory, content)
-        return _PlannedRound(inventory, content, up, up.survey(select_nodes(inventory, limit), self._settings.only))
+        return PlannedRound(inventory, content, up, up.survey(select_nodes(inventory, limit), self._settings.only))
 
-    def _plan_with_chosen_images(self, limit: Sequence[str]) -> _PlannedRound:
+    def _plan_with_chosen_images(self, limit: Sequence[str]) -> PlannedRound:
         """Plan twice if that chooses images: containers get what these declare, and the archive for backups names them."""
         notes_before = dict(self._images.notes)
         planned = self._plan(*self._read_inventory(), limit)
@@ -153,7 +151,7 @@ class UpRun:
         session = self._session
         return self._offers and offer_passwordless_sudo(session.path, inventory, session.sudo_asked, self._settings)
 
-    def _offer_backup(self, planned: _PlannedRound) -> bool:
+    def _offer_backup(self, planned: PlannedRound) -> bool:
         """Only a run that brings the answer to all nodes asks. A refused one may come from an outdated inventory."""
         settings = self._settings
         is_partial = settings.limit or settings.only or settings.wait_s or settings.names
@@ -161,26 +159,13 @@ class UpRun:
             return False
         return offer_backup(self._session.path, planned.inventory, may_ask=not (settings.yes or settings.dry_run))
 
-    def _fetch_images_and_apply(self, planned: _PlannedRound, limit: Sequence[str]) -> UpRound:
+    def _fetch_images_and_apply(self, planned: PlannedRound, limit: Sequence[str]) -> UpRound:
         if not self._images.fetch(planned.survey.plan):
             planned = self._plan(planned.inventory, planned.content, limit)
-        if planned.survey.covers("services") and would_strand_layers(planned.inventory, planned.survey):
-            report = self._upgrade_first(planned)
-            if report.failed:
-                return UpRound(planned.survey.plan, report)
-            planned = self._plan(planned.inventory, planned.content, limit)
-        report = self._apply_and_record(planned.up, planned.survey, planned.inventory, planned.content)
-        return UpRound(planned.survey.plan, report)
+        return UpRound(planned.survey.plan, self._carry_out(planned))
 
-    def _upgrade_first(self, planned: _PlannedRound) -> Report:
-        """Do what `picluster upgrade` does on the planned nodes that have an agent. That returns apps to their layers."""
-        inventory, content = fetch_services_without_layers(self._session).merge_into(planned.inventory, planned.content)
-        up = self._create_provisioner(inventory, content)
-        names = [
-            plan.node for plan in planned.survey.plan.nodes if not plan.problem and planned.survey.facts[plan.node].agent
-        ]
-        upgrade = Upgrade(planned.inventory, up, Cluster(self._session.pool, inventory))
-        return upgrade.apply(up.survey(select_nodes(inventory, names), ("agent",)))
+    def _carry_out(self, planned: PlannedRound) -> Report:
+        return self._apply_and_record(planned.up, planned.survey, planned.inventory, planned.content)
 
     def _show_plan(self, inventory: Inventory, survey: Survey) -> None:
         self._output.show_plan(inventory, survey)

@@ -24,7 +24,7 @@ from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.install.agent import INVENTORY
 from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.guard import EditGuard
-from picluster.controller.plan.local_layers import describe_oversized_layers
+from picluster.controller.edits.holdings import FirstStart
 from picluster.controller.plan.node_planner import NodePlanning
 from picluster.controller.plan.node_results import (
     add_apply_outcome,
@@ -74,6 +74,7 @@ class Survey:
     took_s: Mapping[str, float] = field(default_factory=dict)
     deployment: Deployment = field(default_factory=Deployment)
     """The operations for the apps that get a new version."""
+    first_starts: tuple[FirstStart, ...] = ()
 
     def covers(self, part: str) -> bool:
         """Return whether the plan includes this part, such as `services`."""
@@ -126,9 +127,10 @@ class ClusterProvisioner:
         parts."""
         survey = self._gather_and_compare(nodes, only)
         if self._edits:
-            survey = replace(survey, plan=self._edits.review(survey.plan, survey.facts, only))
+            plan = self._edits.review(survey.plan, survey.facts, only)
+            survey = replace(survey, plan=plan, first_starts=self._edits.verdict.first_starts)
         survey = self._plan_updates(survey)
-        notices = (*self._describe_left_files(survey), *describe_oversized_layers(self._inventory, survey.facts, self._pool))
+        notices = self._describe_left_files(survey)
         return replace(survey, plan=replace(survey.plan, notices=(*survey.plan.notices, *notices)))
 
     def _describe_left_files(self, survey: Survey) -> Iterator[str]:

@@ -1,5 +1,5 @@
-"""Upgrades the software of a running cluster: one node after the other, until the first that is unhealthy afterwards,
-or after which a service does not answer again.
+"""Upgrades the software of a running cluster of a neighbouring release: one node after the other, until the first that is
+unhealthy afterwards, or after which a service does not answer again.
 
 `up` does the same for the agents, but in a looser order: it installs in parallel and only restarts in turn. Here a node
 also keeps its old software until its turn: so if the new software is faulty, only one node has it.
@@ -20,9 +20,9 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import ClusterHealth
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.install.agent import UNIT
-from picluster.controller.plan.local_layers import has_local_layer, list_local_layers, read_unit
+from picluster.controller.plan.local_layers import read_unit
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.plan.up import ClusterProvisioner, Survey, stops_the_agent
+from picluster.controller.plan.up import ClusterProvisioner, Survey
 from picluster.core.conditions.working import observe_containers
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, Service
@@ -55,9 +55,11 @@ class Upgrade:
             progress.process_node(node)
         nodes = tuple(progress.reports[plan.node] for plan in survey.plan.nodes)
         troubles = self._return_apps_to_their_files(survey, before)
+        has_stranded_files = bool(troubles)
         if informant := next((report.node for report in nodes if report.state is State.CHANGED), ""):
             troubles += progress.await_services(informant)
-        return Report(nodes, time.monotonic() - began_s, progress.standing, (*progress.troubles, *troubles))
+        report = Report(nodes, time.monotonic() - began_s, progress.standing, (*progress.troubles, *troubles))
+        return replace(report, is_unfinished=has_stranded_files or bool(progress.stopped))
 
     def _list_working_services(self, health: ClusterHealth) -> list[Service]:
         """Those that are down already must not hold up the upgrade, which may be their fix."""
@@ -69,14 +71,13 @@ class Upgrade:
     def _return_apps_to_their_files(self, survey: Survey, before: ClusterHealth) -> list[str]:
         """Move each app with files outside of its volume back to the node that ran it before the upgrade. Return the errors.
 
-        Until `up` takes them into its volume, an app of 0.7.0 or earlier has its layer on its node, and one of 0.4.0 also
-        the VOLUME of its image. Other containers have that on their nodes up to 0.9.0.
+        Until `up` takes them into its volume, a container of 0.9.0 has the VOLUME of its image on its node.
         """
         troubles = []
         for service in (one for one in self._inventory.services if one.container and one.run is RunMode.ONCE):
             node = before.holders.get(str(service.address)) or ""
             unit = read_unit(survey.facts.get(node), service)
-            if has_local_layer(service, unit) or parse_local_data_paths(service.name, unit):
+            if parse_local_data_paths(service.name, unit):
                 try:
                     bring_address(self._cluster, str(service.address), node)
                 except PiclusterError as error:
@@ -105,7 +106,7 @@ class _UpgradeProgress:
     reports: dict[str, NodeReport] = field(default_factory=dict)
     standing: ClusterHealth | None = None
     troubles: tuple[str, ...] = ()
-    _stopped: str = ""
+    stopped: str = ""
 
     def __post_init__(self) -> None:
         """Begin with the health from before, and stop the upgrade at once if an already upgraded node is unhealthy."""
@@ -113,7 +114,7 @@ class _UpgradeProgress:
         self.troubles = self.before.describe_problems()
         upgraded = [plan.node for plan in self.survey.plan.nodes if not plan.problem and not plan.steps]
         if broken := [name for name in upgraded if name in self.before.unheard]:
-            self._stopped = f"the new software is unhealthy on {' and '.join(broken)}; see picluster logs {broken[0]}"
+            self.stopped = f"the new software is unhealthy on {' and '.join(broken)}; see picluster logs {broken[0]}"
 
     def process_node(self, node: Node) -> None:
         """Upgrade the node and record its report. Skip it if it has a problem or no changes, or if the upgrade has
@@ -124,8 +125,8 @@ class _UpgradeProgress:
             self.reports[node.name] = NodeReport(node.name, State.FAILED, took_s, text=plan.problem)
         elif not plan.steps:
             self.reports[node.name] = NodeReport(node.name, State.NOTHING, took_s, text="; ".join(plan.notes))
-        elif self._stopped:
-            self.reports[node.name] = NodeReport(node.name, State.FAILED, took_s, text=f"left unchanged: {self._stopped}")
+        elif self.stopped:
+            self.reports[node.name] = NodeReport(node.name, State.FAILED, took_s, text=f"left unchanged: {self.stopped}")
         else:
             self._upgrade_node(plan)
 
@@ -141,16 +142,16 @@ class _UpgradeProgress:
             self.standing = report.standing
             self.troubles = report.troubles
         if failure := self._describe_failure(report, plan.node):
-            self._stopped = f"{plan.node} did not recover"
+            self.stopped = f"{plan.node} did not recover"
             failed_report = replace(self.reports[plan.node], state=State.FAILED, text=failure)
             self.reports[plan.node] = failed_report
         elif silent := self.await_services(plan.node):
-            self._stopped = f"an app does not answer since the upgrade of {plan.node}. To continue anyway, run this again"
+            self.stopped = f"an app does not answer since the upgrade of {plan.node}. To continue anyway, run this again"
             self.troubles += tuple(silent)
 
     def await_services(self, informant: str) -> list[str]:
         """Return why services that worked before the upgrade do not answer. After a failure, nothing is waited for."""
-        return [] if self._stopped else self.up.await_answers(self.working, informant)
+        return [] if self.stopped else self.up.await_answers(self.working, informant)
 
     def _describe_failure(self, report: Report, node: str) -> str:
         """Return why the node's upgrade counts as failed, or "" if it does not. Addresses that had no holder before do not
@@ -163,12 +164,6 @@ class _UpgradeProgress:
             return f"its agent cannot reach a majority; see picluster logs {node}"
         lost = [name for name in _list_vacant_addresses(report.standing) if name not in _list_vacant_addresses(self.before)]
         return f"no node holds {' and '.join(lost)} any more" if lost else ""
-
-
-def would_strand_layers(inventory: Inventory, survey: Survey) -> bool:
-    """Tell whether the plan restarts an agent, and so moves an app away from the only node that has its layer."""
-    restarted = (plan.node for plan in survey.plan.nodes if any(map(stops_the_agent, plan.changes)))
-    return any(list_local_layers(inventory, survey.facts[node]) for node in restarted if node in survey.facts)
 
 
 def _list_vacant_addresses(health: ClusterHealth) -> Collection[str]:

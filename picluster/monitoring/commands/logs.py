@@ -71,6 +71,6 @@ class StreamLog(JournalStream):
 def show_agent_logs(path: Path, inventory: Inventory, node_names: Sequence[str], selection: LogOptions) -> int:
     """Print the agent's journal from the named nodes (all if none is named), and return the worst exit code."""
     nodes = select_nodes(inventory, node_names)
-    with open_session(path, inventory, JournalLines(nodes)) as session:
+    with open_session(path, inventory, JournalLines(nodes), accepts_older=True) as session:
         outcomes = send_each(session.pool, nodes, StreamLog(("--unit=picluster",), selection))
     return combine_exit_codes(outcome.value for outcome in outcomes.values())

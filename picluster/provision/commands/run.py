@@ -62,7 +62,7 @@ def run(options: RunOptions) -> int:
     path, inventory = open_inventory(options.inventory)
     nodes = select_nodes(inventory, options.limit)
     watcher: QuietWatcher = OutputCollector(nodes) if options.json else PrefixedOutput(nodes)
-    with open_session(path, inventory, watcher) as session:
+    with open_session(path, inventory, watcher, accepts_older=True) as session:
         outcomes = run_everywhere(
             session.pool, nodes, build_shell_line(command), root=options.root, timeout_s=options.timeout
         )

@@ -13,7 +13,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.users import identify_user
 from picluster.core.texts.layout import format_table
-from picluster.errors import AccessError, OfflineError
+from picluster.errors import AccessError, OfflineError, PiclusterError
 from picluster.provision.commands.chosen_nodes import (
     build_ssh_target,
     find_other_addresses,
@@ -22,6 +22,7 @@ from picluster.provision.commands.chosen_nodes import (
 )
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.lock import hold_cluster_lock
+from picluster.provision.migrations import refuse_older_release
 from picluster.provision.nodes.pool import Interrupted, NodePool, Outcome
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.root_access import require_root
@@ -70,10 +71,13 @@ def open_session(
     watcher: QuietWatcher,
     absent: Container[str] = frozenset(),
     connector: NodeConnector | None = None,
+    *,
+    accepts_older: bool = False,
 ) -> Iterator[Session]:
     """Provide a session that connects to nodes when they are first needed, and closes all connections after the block.
 
-    After Ctrl-C, the watcher reports unfinished nodes. A node that is in `absent` when it is needed is not contacted.
+    After Ctrl-C, the watcher reports unfinished nodes. A node that is in `absent` when it is needed is not contacted. Unless
+    the command `accepts_older`, a node that needs `picluster upgrade` ends it with OlderClusterError.
     """
     secrets = open_secrets(path)
     connector = connector or NodeConnector(inventory, secrets, Prompts(watcher))
@@ -85,7 +89,14 @@ def open_session(
         """Log in to a node, or raise AccessError if it is still absent."""
         if node.name in absent:
             raise AccessError("it has not appeared yet")
-        return connector.open(node)
+        shell = connector.open(node)
+        try:
+            if not accepts_older:
+                refuse_older_release(node.name, shell)
+        except PiclusterError:
+            shell.close()
+            raise
+        return shell
 
     try:
         with NodePool(open_shell, prompts) as pool:

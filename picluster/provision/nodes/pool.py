@@ -20,7 +20,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
-from picluster.errors import AccessError, PiclusterError
+from picluster.errors import AccessError, OlderClusterError, PiclusterError
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.prompts import PendingQuestion, Prompts
 from picluster.provision.nodes.shell import Opener, Shell
@@ -194,7 +194,8 @@ class _Round(Generic[Value]):
             raise self._abort() from None
         outcomes = {node.name: self._outcomes[node.name] for node in self._nodes}
         for outcome in outcomes.values():
-            if outcome.failure is not None and not isinstance(outcome.failure, PiclusterError | OSError):
+            is_result = isinstance(outcome.failure, PiclusterError | OSError)
+            if outcome.failure is not None and (not is_result or isinstance(outcome.failure, OlderClusterError)):
                 raise outcome.failure
         return outcomes
 

@@ -26,19 +26,14 @@ UNIT = f"{NAME}.service"
 TRIGGER = f"{NAME}.path"
 SUBJECT = "packet rules"
 STAMP = "packet-rules"
-FORMER_NAME = "picluster-old-addresses"
-"""In picluster 0.7.0, old addresses had a script, a file and two units of their own."""
-REMOVE_RULES = (
-    f"rm -f {RULES}; if [ -x {SCRIPT} ]; then {SCRIPT} restore; "
-    "elif nft list table ip picluster_old >/dev/null 2>&1; then nft delete table ip picluster_old; fi"
-)
+REMOVE_RULES = f"rm -f {RULES}; if [ -x {SCRIPT} ]; then {SCRIPT} restore; fi"
 
 
 @frozen_dataclass
 class _Needed:
     """A resource that other parts of the plan bring along, since the steps of units call the script."""
 
-    resource: TextFile | AbsentFile | RetiredUnit
+    resource: TextFile
     parts: tuple[str, ...]
 
     @property
@@ -47,7 +42,7 @@ class _Needed:
 
     @property
     def mark(self) -> str:
-        return self.resource.path if isinstance(self.resource, RetiredUnit) else self.resource.mark
+        return self.resource.mark
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         return (replace(change, needed_by=self.parts) for change in self.resource.plan_changes(facts))
@@ -81,12 +76,8 @@ class Firewall:
 
     def list_activation(self) -> Iterator[Resource]:
         """These come after the packages, and before the agent may hold a new address or start a new service."""
-        former_rules = _Needed(AbsentFile(PART, "/var/lib/picluster/old-addresses", secret=True), self._parts)
-        for name in (f"{FORMER_NAME}.path", f"{FORMER_NAME}.service"):
-            yield _Needed(RetiredUnit(PART, name, f"{companion.UNITS}/{name}"), self._parts)
-        yield from (_Needed(AbsentFile(PART, f"/usr/local/libexec/{FORMER_NAME}", secret=True), self._parts), former_rules)
         if not self._rules:
-            yield from self._list_removal(former_rules)
+            yield from self._list_removal()
             return
         yield _NeededEffect(PART, SUBJECT, "have changed", STAMP, self.list_files(), (Run(SCRIPT, "restore"),), self._parts)
         unit, trigger = (
@@ -94,9 +85,9 @@ class Firewall:
         )
         yield from (unit, trigger, Service(companion.PART, TRIGGER, (unit, trigger)))
 
-    def _list_removal(self, former_rules: _Needed) -> Iterator[Resource]:
+    def _list_removal(self) -> Iterator[Resource]:
         yield from (RetiredUnit(PART, name, f"{companion.UNITS}/{name}") for name in (TRIGGER, UNIT))
         rules = AbsentFile(PART, RULES, secret=True)
         yield rules
-        yield Effect(PART, SUBJECT, "are no longer needed", STAMP, (rules, former_rules), (Run("sh", "-c", REMOVE_RULES),))
+        yield Effect(PART, SUBJECT, "are no longer needed", STAMP, (rules,), (Run("sh", "-c", REMOVE_RULES),))
         yield AbsentFile(PART, SCRIPT, secret=True)

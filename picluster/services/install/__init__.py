@@ -3,7 +3,6 @@
 from picluster.provision.needs import Needs
 from picluster.services.card.install import build_card_resources
 from picluster.services.install.executor import list_executor_resources
-from picluster.services.install.layers import list_retired_layer_units
 from picluster.services.install.logs import list_log_units
 from picluster.services.install.rehearser import list_rehearser_resources
 
@@ -12,7 +11,6 @@ PART = Needs(
         *list_rehearser_resources(context),
         *build_card_resources(context),
         *list_log_units(context),
-        *list_retired_layer_units(),
     ),
     daemons=lambda context, agent: list_executor_resources(context, (agent.software, agent.account)),
 )

@@ -4,22 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from picluster.agent.install.companion import PART as AGENT
-from picluster.agent.install.companion import UNITS
 from picluster.core.model.services import Service
 from picluster.inventory.apps import list_disposable_paths
 from picluster.provision.node_context import NodeContext
-from picluster.provision.resources import Resource
-from picluster.provision.restarts import RetiredUnit
 from picluster.services.install.node_services import PART
 from picluster.services.install.service_resources import ServiceFile
 from picluster.services.layers.places import DISPOSABLE
-
-
-def list_retired_layer_units() -> Iterator[Resource]:
-    """Remove the periodic scan of picluster 0.7.0."""
-    for name in ("picluster-layers.timer", "picluster-layers.service"):
-        yield RetiredUnit(AGENT, name, f"{UNITS}/{name}")
 
 
 def list_disposable_files(context: NodeContext, service: Service) -> Iterator[ServiceFile]:

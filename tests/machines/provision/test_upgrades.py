@@ -1,10 +1,11 @@
-"""Each release sets a cluster up and stores what it can. After the upgrade all of that is there, and still of use."""
+"""An earlier release sets a cluster up. After the upgrade its data is there, also if the upgrade was interrupted."""
 
 import re
 import urllib.request
 from contextlib import contextmanager
 
 from picluster import __version__
+from picluster.core.unit_steps import RUNTIME
 from tests.docker_judge import images as probe_images
 from tests.machines.support.fresh import WEB, fresh, holder, holding, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
@@ -12,32 +13,9 @@ from tests.machines.support.plans import list_planned_changes
 from tests.support.releases import RELEASES, unpack_release
 
 COMMAND_S, ANSWER_S = 500.0, 120.0
-RELEASES_WITHOUT_WRITERS = ("0.3.0", "0.4.0")
-"""Their backups do not say which version of an app wrote the data."""
-DOOR = "10.77.0.101"
 IMAGE = f"127.0.0.1:{PORT}/notes:1"
 COPIED = 'nodes = ["pi1", "pi2"]\nkeep = "10 s"'
 BACKUP = '[backup]\nto = "pi3"\n'
-CONTAINER = f"""
-[volumes.notes]
-{COPIED}
-size_mb = 150
-
-[services.notes]
-image = "{IMAGE}"
-address = "web"
-ports = ["8080"]
-volumes = ["notes:/data"]
-check = {{ http = "http://localhost:8080/text" }}
-"""
-SITE = f"""
-[addresses.door]
-address = "{DOOR}"
-
-[sites."notes.home"]
-service = "notes"
-port = 8080
-"""
 APP = f"""
 [apps.notes]
 compose = "compose.yml"
@@ -87,8 +65,32 @@ def on_holder(stage, line):
     stage.pi(holding(stage)).run("sh", "-ec", f"{line}; sync --file-system /srv/notes")
 
 
+def list_units_without_runtime(stage):
+    line = f"grep -Ls {RUNTIME} /etc/systemd/system/container-*.service || true"
+    return [path for name in stage.names for path in stage.pi(name).run("sh", "-c", line).split()]
+
+
+def list_running_pis(stage):
+    return [name for name in stage.names if stage.pi(name).run("sh", "-c", "podman ps --quiet || true").strip()]
+
+
+def pull_plug_during_upgrade(stage, name):
+    """The Pi loses power when it has the new software, and before it runs that. Returns the output of the upgrade."""
+    link = stage.pi(name).host_path_of("/opt") / "picluster"
+    before = link.readlink()
+    with stage.begun("upgrade", "--yes") as upgrade:
+        stage.until(lambda: link.readlink() != before or upgrade.poll() is not None, "it has the new software", COMMAND_S)
+        stage.world.cut(name)
+        code, output = stage.ended(upgrade, COMMAND_S), upgrade.stdout.read()
+    print(output, flush=True)
+    assert code != 0
+    assert "picluster upgrade" in output
+    stage.world.boot_all()
+    return output
+
+
 @contextmanager
-def released(stage, version, settings="", *, settles=True, upgrades=True):
+def released(stage, version, settings="", *, settles=True):
     """The release sets the cluster up, and is the controller's program within the block. Then the cluster is upgraded."""
     program, today = stage.world.directory / version, stage.environment
     program.mkdir()
@@ -102,8 +104,8 @@ def released(stage, version, settings="", *, settles=True, upgrades=True):
     assert {stage.pi(name).run("picluster", "--version").split()[-1] for name in stage.names} == {version}
     yield
     stage.environment = today
-    if upgrades:
-        run(stage, "upgrade", "--yes")
+    run(stage, "upgrade", "--yes")
+    assert list_units_without_runtime(stage) == []
     run(stage, "up", "--yes")
     if settles:
         assert {node.version for node in stage.settled().nodes} == {__version__}
@@ -120,30 +122,33 @@ def without_holder(stage, *services):
     stage.settled(*services)
 
 
-def upgrade_after_an_update(stage, version, settings, service, places):
-    """The release's update is taken back with its data, the holder dies, and the release's backup is restored."""
-    images = Images()
+def upgrade_after_an_update(stage, version, interrupt):
+    """The last write reaches the successor, the release's update is taken back with its data, and its backup restores."""
+    images, today, places = Images(), stage.environment, [f"{WEB}:8080", f"{WEB}:8081"]
+    (stage.desk / "compose.yml").write_text(COMPOSE)
     publish(images, 1)
     with serving(images, stage.world.controller):
-        with released(stage, version, settings + BACKUP):
+        with released(stage, version, APP + BACKUP):
             until_served(stage, "1", places)
-            # An image cannot write this again, so it shows that the data is the same.
-            on_holder(stage, "for file in $(find /srv/notes/ -name text); do echo -n kept >>$file; done")
+            append(stage, "kept")
             stage.until(lambda: "takes over" in stage.picluster("services", code=None).text, "a successor", ANSWER_S)
             publish(images, 2)
             run(stage, "services", "update")
             run(stage, "up", "--yes")
             run(stage, "backup")
-        until_served(stage, "1kept2", places)
+            stage.environment = today
+            interrupt(places)
+        with without_holder(stage, "notes-front"):
+            until_served(stage, "1kept2last", places)
         run(stage, "services", "rollback", "notes", "--yes")
         until_served(stage, "1kept", places)
-        with without_holder(stage, service):
-            until_served(stage, "1kept", places)
-        if version in RELEASES_WITHOUT_WRITERS:
-            run(stage, "restore", "notes", "--yes")
-        else:
-            restore_after_a_refusal(stage, places)
+        restore_after_a_refusal(stage, places)
         until_served(stage, "1kept2", places)
+
+
+def append(stage, text):
+    """An image cannot write this again, so it shows that the data is the same."""
+    on_holder(stage, f"for file in $(find /srv/notes/ -name text); do echo -n {text} >>$file; done")
 
 
 def restore_after_a_refusal(stage, places):
@@ -163,61 +168,31 @@ def test_nodes_and_secrets_of_0_1_0(stage):
     assert list_planned_changes(stage) == []
 
 
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_a_volume_a_site_and_a_backup_of_0_2_0(stage):
-    images, places = Images(), (f"{WEB}:8080", DOOR)
-    publish(images, 1)
-    with serving(images, stage.world.controller), released(stage, "0.2.0", CONTAINER + SITE + BACKUP):
-        until_served(stage, "1", places)
-        on_holder(stage, "echo -n saved >>/srv/notes/text")
-        run(stage, "backup")
-        on_holder(stage, "echo -n later >>/srv/notes/text")
-    until_served(stage, "1savedlater", places)
-    with without_holder(stage, "notes"):
-        until_served(stage, "1savedlater", places)
-    run(stage, "restore", "notes", "--yes")
-    until_served(stage, "1saved", places)
+@fresh(3, powered=False, prepared=True, most_s=1200.0)
+def test_a_rolling_upgrade_from_0_9_0_goes_on_after_a_power_cut(stage):
+    def interrupt(places):
+        append(stage, "last")
+        [successor] = {"pi1", "pi2"} - {holding(stage)}
+        assert "in one go" not in pull_plug_during_upgrade(stage, successor)
+        until_served(stage, "1kept2last", places)
+        assert len(list_running_pis(stage)) == 1
+
+    upgrade_after_an_update(stage, "0.9.0", interrupt)
 
 
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_container_of_0_3_0(stage):
-    upgrade_after_an_update(stage, "0.3.0", f"{CONTAINER}watch_s = 2\n", "notes", [f"{WEB}:8080"])
+@fresh(3, powered=False, prepared=True, most_s=1200.0)
+def test_an_upgrade_in_one_go_from_0_5_0_goes_on_after_a_power_cut(stage):
+    def interrupt(_places):
+        for command in (("up", "--yes"), ("stop", "notes"), ("backup",)):
+            assert "picluster upgrade" in " ".join(stage.picluster(*command, code=2).text.split())
+        stage.world.cut("pi3")
+        assert "needs all Pis" in " ".join(stage.picluster("upgrade", "--yes", code=2, most_s=COMMAND_S).text.split())
+        stage.world.boot_all()
+        append(stage, "last")
+        assert "apps and addresses stop" in pull_plug_during_upgrade(stage, holding(stage))
+        assert list_running_pis(stage) == []
 
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_app_of_0_4_0(stage):
-    (stage.desk / "compose.yml").write_text(COMPOSE)
-    upgrade_after_an_update(stage, "0.4.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_app_of_0_5_0(stage):
-    (stage.desk / "compose.yml").write_text(COMPOSE)
-    upgrade_after_an_update(stage, "0.5.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_app_of_0_6_0(stage):
-    (stage.desk / "compose.yml").write_text(COMPOSE)
-    upgrade_after_an_update(stage, "0.6.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_app_of_0_7_0(stage):
-    (stage.desk / "compose.yml").write_text(COMPOSE)
-    upgrade_after_an_update(stage, "0.7.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_app_of_0_8_0(stage):
-    (stage.desk / "compose.yml").write_text(COMPOSE)
-    upgrade_after_an_update(stage, "0.8.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
-
-
-@fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_an_updated_app_of_0_9_0(stage):
-    (stage.desk / "compose.yml").write_text(COMPOSE)
-    upgrade_after_an_update(stage, "0.9.0", APP, "notes-front", [f"{WEB}:8080", f"{WEB}:8081"])
+    upgrade_after_an_update(stage, "0.5.0", interrupt)
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from picluster.cli.main import main
-from picluster.controller.cluster.installed_inventory import find_services_without_layers
 from picluster.controller.edits.holdings import EditSituation, Holdings
 from picluster.controller.edits.verdict import judge_edit, list_paths_to_measure
 from picluster.inventory import load
@@ -135,11 +134,3 @@ def test_the_files_of_0_9_0_come_from_the_pi_that_uses_them(tmp_path, situation,
 def test_the_files_of_the_other_pis_are_named(tmp_path):
     notices = judge_upgrade(tmp_path, having=["pi1", "pi3"], running="pi1").notices
     assert f"other files that vault wrote on pi3 stay there, in {LOCAL}" in notices
-
-
-def test_an_upgrade_leaves_the_new_volume_to_up(tmp_path):
-    asked, text = read(tmp_path, VAULT)
-    for installed, kept in ((VAULT, VAULT), (text, "")):
-        assert (
-            find_services_without_layers([Holdings(load(installed, ""), text=installed)], asked, text.encode()).text == kept
-        )

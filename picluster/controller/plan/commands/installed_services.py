@@ -7,7 +7,6 @@ from dataclasses import replace
 from picluster.controller.cluster.installed_inventory import (
     InstalledServices,
     find_installed_services_except,
-    find_services_without_layers,
 )
 from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
@@ -16,17 +15,9 @@ from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
 from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import Session
-from picluster.provision.nodes.calls import send, send_quietly
+from picluster.provision.nodes.calls import send
 
 ASK_S = 60.0
-
-
-def fetch_services_without_layers(session: Session) -> InstalledServices:
-    inventory, content = read_for_nodes(session.path)
-    if not any(service.container and service.volumes for service in inventory.services):
-        return InstalledServices()
-    outcomes = send_quietly(session.pool, inventory.nodes, GetHoldings(), ASK_S).values()
-    return find_services_without_layers((outcome.value for outcome in outcomes if outcome.value), inventory, content)
 
 
 def keep_other_apps(session: Session, settings: UpSettings) -> UpSettings:

@@ -103,7 +103,7 @@ class ProvisionerFactory:
             is_address_reachable,
             allow_downgrade=allowed,
             updates=updates,
-            edits=edits,
+            edits=edits if settings.guards_edits else None,
         )
 
     def prepare_material(self, settings: UpSettings, inventory: Inventory, content: bytes) -> Material:

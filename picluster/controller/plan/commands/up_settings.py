@@ -40,6 +40,8 @@ class UpSettings:
     rehearses: bool = True
     undoes: bool = True
     """Whether an update that fails is taken back."""
+    guards_edits: bool = True
+    """Whether the edit is judged, and an interrupted one is finished. Only services that the Pis run can do without."""
     installed: InstalledServices = field(default_factory=InstalledServices)
     """The services to install, if they are not those of the file."""
     installed_files: InstalledFiles = field(default_factory=InstalledFiles)

@@ -1,0 +1,76 @@
+"""Recognises the nodes that are too old to share a cluster with this release, and lists what their releases have left."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+
+from picluster.core.unit_steps import RUNTIME
+from picluster.errors import OlderClusterError
+from picluster.provision.facts import Facts, FactsQuery
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.plan import Change
+from picluster.provision.software.wheels import is_older
+from picluster.provision.steps import ChangeUnit, Remove, Run, Step
+
+NEIGHBOUR = "0.9.0"
+"""The oldest release whose nodes share a cluster with this one."""
+UNITS = "/etc/systemd/system"
+RETIRED_UNITS = (
+    "picluster-layers.timer",
+    "picluster-layers.service",
+    "picluster-old-addresses.path",
+    "picluster-old-addresses.service",
+)
+"""The scan of layers and the packet rules of old addresses, as 0.7.0 had them."""
+OLD_ADDRESS_SCRIPT = "/usr/local/libexec/picluster-old-addresses"
+RETIRED_FILES = (OLD_ADDRESS_SCRIPT, "/var/lib/picluster/old-addresses", "/usr/local/libexec/picluster-start-container")
+"""The last one started containers in 0.5.0."""
+LEFTOVERS = FactsQuery(secrets=(*(f"{UNITS}/{name}" for name in RETIRED_UNITS), *RETIRED_FILES))
+
+
+class FindOlderRelease(CommandRequest[str]):
+    """Ask what a node has from before `NEIGHBOUR`, as words for a message. The answer is empty if it has nothing.
+
+    Until 0.9.0, `upgrade` left the units of services as they were, and a rollback brought earlier ones back.
+    """
+
+    root: str = ""
+
+    def command(self) -> str:
+        units = f"{self.root}{UNITS}"
+        script = (
+            f"for path in {self.root}/opt/picluster/lib/python3*/site-packages/picluster*-*.dist-info; do "
+            '[ -d "$path" ] && path=${path%.dist-info} && echo "version ${path##*-}"; done; '
+            f'{{ grep -ls "^# Written by picluster" {units}/container-*.service; '
+            f'grep -ls "^Slice=picluster-" {units}/*.d/picluster.conf; }} | xargs -r grep -L {RUNTIME} | sed "s/^/unit /"; '
+            f'grep -lsE "^Exec.* -m picluster[.](adapters|replicator)[.]" {units}/*.service | sed "s/^/unit /"'
+        )
+        return f"sh -c {shlex.quote(script)}"
+
+    def read(self, reply: Reply) -> str:
+        versions = (line.removeprefix("version ") for line in reply.lines if line.startswith("version "))
+        release = next(versions, "").partition("+")[0]
+        if is_older(release, NEIGHBOUR):
+            return f"picluster {release}"
+        has_older_units = any(line.startswith("unit ") for line in reply.lines)
+        return f"services that were installed before picluster {release}" if release == NEIGHBOUR and has_older_units else ""
+
+
+def refuse_older_release(node: str, shell: Shell) -> None:
+    """Raise OlderClusterError if only `picluster upgrade` may work on the node."""
+    if older := send(shell, FindOlderRelease()):
+        raise OlderClusterError(f"{node} has {older}, which this version cannot manage. First run: picluster upgrade")
+
+
+def plan_removal_of_leftovers(facts: Facts) -> Iterator[Change]:
+    """`facts` answer `LEFTOVERS`. The node's services have to be stopped."""
+    for path in (path for path in LEFTOVERS.secrets if path in facts.files):
+        steps: list[Step] = []
+        if path.startswith(UNITS):
+            steps.append(ChangeUnit(path.removeprefix(f"{UNITS}/"), enabled=False, state="stopped"))
+        if path == OLD_ADDRESS_SCRIPT:
+            steps.append(Run("sh", "-c", "nft delete table ip picluster_old || true"))
+        yield Change("agent", path, "is no longer needed", (*steps, Remove(path)))
