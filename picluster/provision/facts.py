@@ -183,7 +183,7 @@ class Facts:
     interfaces: tuple[InterfaceFact, ...] = ()
     agent: AgentFact | None = None
     software: str = ""
-    """The version of picluster that is installed for the agent, running or not: `0.2.0+src0a1b2c3d4e5f`."""
+    """The version of picluster that is installed for the agent, running or not: `1.2.0+src0a1b2c3d4e5f`."""
     files: dict[str, FileFact] = field(default_factory=dict)
     damaged: frozenset[str] = frozenset()
     """The files, environments and links to images whose content the card has lost or spoiled."""

@@ -332,7 +332,7 @@ class Software:
         return wheel_name.version if wheel_name else ""
 
     def _describe_version_change(self, installed_version: str) -> str:
-        """Return a phrase such as `0.1.0 → 0.2.0` for the plan. The digest after a plus sign is omitted.
+        """Return a phrase such as `1.1.0 → 1.2.0` for the plan. The digest after a plus sign is omitted.
 
         `installed_version` is what the node has now. Equal numbers give `is another build of …`, and an empty version gives
         `is another version`.

@@ -82,9 +82,9 @@ class Version:
     earlier: tuple[VersionPart, ...] = ()
     """Parts that were replaced, the latest first."""
     replaces: tuple[str, ...] | None = None
-    """The digests of the versions that this card had before, the latest first. None in a stamp of 0.4.0."""
+    """The digests of the versions that this card had before, the latest first. None if the stamp does not tell."""
     ports: tuple[VersionPorts, ...] = ()
-    """Empty in a stamp of 0.8.0. They are no part of the digest."""
+    """They are no part of the digest, and a stamp may lack them."""
 
     @property
     def images(self) -> tuple[str, ...]:
@@ -123,7 +123,7 @@ class Version:
     @classmethod
     def from_mark(cls, mark: str) -> Version:
         """Parse a volume's version mark, before which another word may stand. Returns the empty version for an invalid mark,
-        and for one of picluster 0.3.0, which has only the update's ID."""
+        and for one that has only the update's ID."""
         update, number, digest = ("", "", "", *mark.split())[-3:]
         return cls(int(number), digest, update.strip("-")) if number.isdecimal() else cls()
 

@@ -55,12 +55,8 @@ DELIVERY_TIMEOUT_S = 90.0
 """How long a node may be silent while it receives two small files."""
 AGENT_LOAD_TIMEOUT_S = 20.0
 """How long an agent may take to load the pushed files. A reload takes milliseconds, and a restart takes seconds."""
-CHECK_COMMAND = (
-    'printf %s {text} | (file=$(mktemp -p /dev/shm || mktemp) && base64 --decode >"$file"'
-    ' && /opt/picluster/bin/picluster check /dev/stdin <"$file" 2>&1; code=$?; rm -f "$file"; exit $code)'
-)
-"""The shell command that checks an inventory on a node. It uses a file instead of a pipe, since `check` of 0.3.0 reads its
-input twice. The file is in memory, since the card may be full."""
+CHECK_COMMAND = "printf %s {text} | base64 --decode | /opt/picluster/bin/picluster check /dev/stdin 2>&1"
+"""The shell command that checks an inventory on a node. It writes no file, since the card may be full."""
 EXIT_INVALID_INVENTORY = 2
 """The exit code of `picluster check` for an inventory with mistakes."""
 CHECK_S = 60.0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.clients.agents import Agents
@@ -31,7 +30,7 @@ def run_balance(inventory_path: Path | None, *, dry_run: bool, as_json: bool, ye
     path, inventory = open_inventory(inventory_path)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
-        offers = [] if as_json else list_offers(_fill_in_priorities(cluster.fetch_snapshot(), inventory), inventory)
+        offers = [] if as_json else list_offers(cluster.fetch_snapshot(), inventory)
         is_ready = True
         if offers and _agrees(offers, inventory, asks=not dry_run and has_keyboard(), yes=yes and not dry_run):
             from picluster.controller.cluster.commands import unused_nodes  # noqa: PLC0415  this loads all of `up`
@@ -40,7 +39,7 @@ def run_balance(inventory_path: Path | None, *, dry_run: bool, as_json: bool, ye
                 return 1
             inventory = read_inventory(path)
             is_ready = unused_nodes.await_replicas(cluster, offers)
-        return balance_apps(cluster, inventory, dry_run=dry_run, as_json=as_json) or int(not is_ready)
+        return balance_apps(cluster, dry_run=dry_run, as_json=as_json) or int(not is_ready)
 
 
 def list_offers(snapshot: ClusterSnapshot, inventory: Inventory) -> list[PlannedMove]:
@@ -74,16 +73,16 @@ def _agrees(offers: Sequence[PlannedMove], inventory: Inventory, *, asks: bool, 
     return confirm("Edit the inventory, and give those Pis a replica of the data?", yes=yes)
 
 
-def balance_apps(agents: Agents, inventory: Inventory, *, dry_run: bool, as_json: bool) -> int:
+def balance_apps(agents: Agents, *, dry_run: bool, as_json: bool) -> int:
     """Move apps from the nodes with most to those with fewest, print each move, and return the exit code. The first failed
     move ends this with code 1. Without a majority of the voters, nothing moves and ControlError is raised.
 
     A dry run only prints the moves. Raises ControlError if the state of the cluster is not known.
     """
-    snapshot = _fill_in_priorities(agents.fetch_snapshot(), inventory)
+    snapshot = agents.fetch_snapshot()
     if not snapshot.quorum.is_held:
         raise ControlError("the voters have no majority, so no app can move. See picluster status")
-    outcomes = ((move, "") for move in plan_moves(snapshot)) if dry_run else _move_in_turn(agents, inventory, snapshot)
+    outcomes = ((move, "") for move in plan_moves(snapshot)) if dry_run else _move_in_turn(agents, snapshot)
     rows: list[dict[str, object]] = []
     for move, error in outcomes:
         places = {"address": move.address, "apps": move.apps, "from": move.source, "to": move.target}
@@ -97,7 +96,7 @@ def balance_apps(agents: Agents, inventory: Inventory, *, dry_run: bool, as_json
     return 1 if any(row["error"] for row in rows) else 0
 
 
-def _move_in_turn(agents: Agents, inventory: Inventory, snapshot: ClusterSnapshot) -> Iterator[tuple[PlannedMove, str]]:
+def _move_in_turn(agents: Agents, snapshot: ClusterSnapshot) -> Iterator[tuple[PlannedMove, str]]:
     """Carry out the balancing moves one at a time, and yield each with its error, or with "" if it has succeeded.
 
     The first error ends the moves. A move may take minutes, so each is planned anew.
@@ -110,23 +109,12 @@ def _move_in_turn(agents: Agents, inventory: Inventory, snapshot: ClusterSnapsho
             with open_handover_progress() as show:
                 agents.wait_until_released(move.source, [move.address], show)
             await_services(agents, move.address, move.target)
-            snapshot = _fill_in_priorities(agents.fetch_snapshot(move.target), inventory)
+            snapshot = agents.fetch_snapshot(move.target)
         except ControlError as error:
             yield move, str(error)
             return
         moved.append(move.address)
         yield move, ""
-
-
-def _fill_in_priorities(snapshot: ClusterSnapshot, inventory: Inventory) -> ClusterSnapshot:
-    """Return the snapshot with missing priorities of candidates taken from the inventory. Agents before 0.6.0 do not report
-    them."""
-    addresses = []
-    for view in snapshot.addresses:
-        floating = inventory.configuration.find_address(view.name)
-        priorities = tuple(floating.priority_of(name) or 0 for name in view.candidates) if floating else ()
-        addresses.append(replace(view, priorities=view.priorities or priorities))
-    return replace(snapshot, addresses=tuple(addresses))
 
 
 def _describe_outcome(move: PlannedMove, error: str, *, dry_run: bool) -> str:

@@ -98,7 +98,7 @@ class Holdings:
     """The newest data on each requested disk that is connected, by serial number and volume."""
     folders: Mapping[str, Folder] = field(default_factory=dict)
     needs: Mapping[str, FolderNeed] | None = None
-    """The data that the node's own folders must have, by path. None if it has noted nothing yet, as with 0.4.0."""
+    """The data that the node's own folders must have, by path. None if it has noted nothing yet."""
     others_needs: Mapping[str, Mapping[str, FolderNeed]] = field(default_factory=dict)
     """The data that the folders of other nodes must have, by node and path."""
     awaited: tuple[str, ...] = ()

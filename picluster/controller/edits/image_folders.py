@@ -1,7 +1,7 @@
 """Moves the data of an image's VOLUME from a folder of one node into a volume.
 
-Each node had its own folder: for apps up to picluster 0.4.0, and for other containers up to 0.9.0. The one that is in use
-counts. The container's next start on that node copies it (`picluster.runtime.system.mounts.first_files`).
+Without a volume, as in 0.9.0, each node has its own folder. The one that is in use counts. The container's next start on
+that node copies it (`picluster.runtime.system.mounts.first_files`).
 """
 
 from __future__ import annotations

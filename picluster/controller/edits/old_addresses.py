@@ -19,7 +19,7 @@ def judge_old_addresses(situation: EditSituation) -> Iterator[Refusal]:
 
 
 def _refuse_unlisted_ports(situation: EditSituation) -> Iterator[Refusal]:
-    """An old address from picluster 0.7.0 has no list of ports, and would forward each port that its apps gain."""
+    """An old address without a list of ports would forward each port that its apps gain."""
     installed = [inventory for _, inventory in situation.list_inventories()]
     earlier = [ports for inventory in installed for ports in list_candidate_ports(inventory)]
     apps = {(get_links(service).old_address, service.app_name) for one in installed for service in one.services}

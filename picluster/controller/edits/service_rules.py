@@ -111,7 +111,7 @@ def _list_node_ports(situation: EditSituation, service: Service) -> set[str]:
 def _name_closed_ports(situation: EditSituation, old: Service, new: Service) -> Iterator[Notice]:
     """Yield a notice with the ports of an app that stay published, but become private.
 
-    This needs no edit: picluster 0.8.0 has opened some ports that Compose binds to an address outside the subnet.
+    This needs no edit: the nodes may have opened a port that Compose binds to an address outside the subnet.
     """
     private = _list_ports(new, is_open=False) - _list_ports(new, is_open=True)
     if new.app and (closed := _list_ports(old, is_open=True) & private):

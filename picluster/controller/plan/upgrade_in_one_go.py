@@ -11,6 +11,7 @@ interruption or a power cut. Old daemons only get the order to stop a service, w
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -44,6 +45,7 @@ from picluster.services.install.service_resources import ORDERS, get_installed_e
 DAEMONS = ("picluster-notifier", "picluster-companion", "picluster", "picluster-executor", "picluster-volumes")
 """In the order in which they stop."""
 STORED_ORDERS = f"{ORDERS_DIR}/{ORDERS_FILE_NAME}"
+ORDER = re.compile(r"[0-9]+ (stopped|started) \S+")
 REPEAT = "Apps may stay stopped until you run picluster upgrade again. No data is lost"
 
 
@@ -198,6 +200,6 @@ def find_stopped_services(nodes: Sequence[Facts]) -> set[str]:
     """Return the services whose latest order on any node is to stop. Stored orders count for a node without an agent."""
     files = (facts.files.get(ORDERS) or facts.files.get(STORED_ORDERS) for facts in nodes)
     rows = (line.split() for file in files if file for line in (file.content or b"").decode(errors="replace").splitlines())
-    orders = sorted((int(row[0]), row[1], row[2]) for row in rows if len(row) >= 3 and row[0].isdecimal())
+    orders = sorted((int(row[0]), row[1], row[2]) for row in rows if ORDER.fullmatch(" ".join(row)))
     latest = {service: state for _, state, service in orders}
     return {service for service, state in latest.items() if state == "stopped"}

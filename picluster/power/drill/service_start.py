@@ -29,7 +29,7 @@ ANSWER_S = 10.0
 NS_PER_US = 1_000
 PRINT_CLOCK_PROGRAM = "import time; [(print(time.monotonic_ns(), flush=True), time.sleep(0.05)) for _ in range(4)]"
 SHOW_UNIT_TIMES = "systemctl show --property=ActiveState,InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic"
-COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
+COMMANDS = ("ExecCondition", "ExecStart")
 """`systemctl show` has their times in whole seconds only; the bus has microseconds (man 5 org.freedesktop.systemd1)."""
 
 
@@ -81,14 +81,12 @@ def fetch_start_times(
     if began_ns is None:
         return start
     # systemd spawns a unit's first command before it records that the unit has begun to start.
-    conditions, pre_commands, main_commands, post_commands = (
+    conditions, main_commands = (
         [command for command in commands if max(command.began_ns, command.ended_ns) >= began_ns]
         for commands in send(shell, GetUnitCommands(service.unit))
     )
     if service.container is None or service.container.oneshot:
         program_ns = main_commands[0].began_ns if main_commands else None
-    elif post_commands:
-        program_ns = post_commands[0].began_ns  # in a unit of 0.8.0 or earlier, it waits until the program is `ready`
     elif service.container.ready:
         program_ns = send(shell, GetContainerStartTime(service.unit))
     else:
@@ -100,7 +98,7 @@ def fetch_start_times(
         began_ns=began_ns,
         volumes=tuple(
             (command.began_ns, command.ended_ns)
-            for command in conditions + pre_commands
+            for command in conditions
             if _opens_volume(command, service) and command.ended_ns
         ),
         program_ns=program_ns,
@@ -109,11 +107,7 @@ def fetch_start_times(
 
 
 def _opens_volume(command: _UnitCommand, service: Service) -> bool:
-    """Until 0.8.0, each volume had a command. Its program differs between those releases, but its arguments do not."""
-    return any(
-        f"volume={volume.name}" in command.words or command.words[-3:] == ("open", volume.name, service.name)
-        for volume in service.volumes
-    )
+    return any(f"volume={volume.name}" in command.words for volume in service.volumes)
 
 
 class PrintClock(CommandRequest[bool]):

@@ -1,7 +1,7 @@
 """A command runs on a node with as few rights as possible: as the login user if that is enough, otherwise as root by sudo.
 
 `picluster up` puts the login into two groups, that of the agent and that of the journal. So commands that only read, or
-send the agent a request, need no sudo password. On nodes of 0.1.0, or if the groups were changed, root runs them.
+send the agent a request, need no sudo password. If the groups were changed, root runs them.
 What only root can read is asked through `INSPECT`, which sudo starts without a password.
 """
 

@@ -1,7 +1,7 @@
 """The kinds of requests that the controller sends to a node, by `picluster.provision.nodes.calls.send`.
 
 A request is a frozen dataclass, and names the type of its answer. Its class alone knows how it is written for the node and
-how the answer is read, also for nodes of earlier releases. It stands in the package that needs it:
+how the answer is read, also for nodes of the previous release. It stands in the package that needs it:
 
     class GetBootId(CommandRequest[str]):
         def command(self) -> str:
@@ -13,7 +13,7 @@ how the answer is read, also for nodes of earlier releases. It stands in the pac
 
 | kind | who answers |
 |---|---|
-| `SoftwareRequest` | picluster as it is installed there, which may be an earlier release |
+| `SoftwareRequest` | picluster as it is installed there, which may be the previous release |
 | `RemoteRequest` | `picluster.provision.remote`, which is sent along, and so always has the controller's version |
 | `CommandRequest` | a program of the operating system |
 """
@@ -92,7 +92,7 @@ class SoftwareRequest(NodeRequest[Value]):
 
     @abstractmethod
     def arguments(self) -> tuple[str, ...]:
-        """Return the program's arguments, in a form that earlier releases understand too."""
+        """Return the program's arguments, in a form that the previous release understands too."""
 
     def only_reads(self) -> bool:
         """Return whether the request changes nothing, so that `picluster.cli.inspection` may answer it without a sudo

@@ -11,8 +11,8 @@ RELOAD_S = 30.0
 
 
 def reload_replicator(node: Node) -> None:
-    """Ask the replicator to read the inventory again, and restart it unless it confirms. It refuses some edits, and 0.5.0
-    lacks the request. Raises CommandFailed."""
+    """Ask the replicator to read the inventory again, and restart it unless it confirms. It refuses some edits.
+    Raises CommandFailed."""
     if (
         not ask_daemon(node, SOCKET, "reload", RELOAD_S).get("ok")
         and node.locate(f"/etc/systemd/system/{REPLICATOR}").exists()

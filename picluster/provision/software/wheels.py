@@ -195,7 +195,7 @@ def parse_final_version(version: str) -> tuple[tuple[int, ...], int]:
     assert final is not None, f"{version} is not a final version"
     numbers = [int(number) for number in final[1].split(".")]
     while numbers and not numbers[-1]:
-        numbers.pop()  # 0.2.0 is 0.2 (PEP 440)
+        numbers.pop()  # 1.2.0 is 1.2 (PEP 440)
     return tuple(numbers), int(final[2] or -1)
 
 

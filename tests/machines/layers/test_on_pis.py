@@ -146,9 +146,9 @@ def test_an_app_without_mounts_keeps_its_files_through_the_upgrade_from_0_7_0(st
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_up_alone_keeps_the_files_and_the_database_of_an_app_of_0_7_0(stage):
+def test_an_upgrade_keeps_the_files_and_the_database_of_an_app_of_0_7_0(stage):
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
-        with released(stage, "0.7.0", upgrades=False):
+        with released(stage, "0.7.0"):
             album = Album(stage, is_founded=True)
             album.write_database()
             album.apply("./notes.db:/scratch/notes.db")

@@ -6,12 +6,11 @@ from functools import partial
 
 from picluster.agent.system.control import ask
 from picluster.lab.booted.machines import MachineWorld
+from picluster.provision.migrations import NEIGHBOUR
 from tests.machines.support.stage import machines
 from tests.support.package_copy import copy_picluster
-from tests.support.releases import unpack_release
+from tests.support.releases import RELEASES, unpack_release
 
-RELEASED = "afcb0a0"
-"""0.1.0."""
 LIBRARY = "/opt/picluster/lib/picluster"
 
 
@@ -22,7 +21,7 @@ class ReleasedWorld(MachineWorld):
         super()._write_shared_layer()
         library = self._shared / LIBRARY.lstrip("/")
         shutil.rmtree(library)
-        unpack_release(RELEASED, library.parent)
+        unpack_release(RELEASES[NEIGHBOUR], library.parent)
 
 
 def upgrade(stage, name):
@@ -42,11 +41,11 @@ def versions(stage):
 
 @machines(kind=ReleasedWorld)
 def test_a_released_cluster_is_upgraded_while_it_answers(stage):
-    assert set(versions(stage).values()) == {"0.1.0"}
+    assert set(versions(stage).values()) == {NEIGHBOUR}
     held, (first, second) = stage.awaited_holder(), stage.others()
-    stage.play("0.1.0: another Pi is upgraded", lambda: upgrade(stage, first), moves=False)
+    stage.play("another Pi is upgraded", lambda: upgrade(stage, first), moves=False)
     mixed = versions(stage)
-    assert mixed[held] == "0.1.0" != mixed[first]
+    assert mixed[held] == NEIGHBOUR != mixed[first]
     stage.play("its address is moved to the new one", lambda: move(stage, first), moves=True)
     stage.play("and back to the old one", lambda: move(stage, held), moves=True)
     kill = partial(stage.machines.signal_agent, held, signal.SIGKILL)
@@ -54,7 +53,7 @@ def test_a_released_cluster_is_upgraded_while_it_answers(stage):
     stage.wait_for(held)
     for name in sorted((held, second), key=lambda name: name == stage.holder):
         stage.play("one more is upgraded", partial(upgrade, stage, name), moves=None)
-    assert "0.1.0" not in versions(stage).values()
+    assert NEIGHBOUR not in versions(stage).values()
     stage.play("all are new: power cut of the holder", lambda: stage.world.cut(stage.awaited_holder()), moves=True)
 
 

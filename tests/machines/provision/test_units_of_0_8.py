@@ -1,4 +1,4 @@
-"""An app that 0.8.0 has installed gets today's units, and its earlier ones back in a rollback."""
+"""An app that 0.8.0 has installed gets today's units with the upgrade, and keeps them in a rollback."""
 
 import json
 
@@ -45,8 +45,7 @@ def test_an_app_restarts_once_for_new_units_and_keeps_its_layers(stage):
         return [program for program in (RUNTIME, SCRIPT) if program in settings], "USec=1.500000s" in settings, text
 
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
-        today = stage.environment
-        with released(stage, "0.8.0", upgrades=False):
+        with released(stage, "0.8.0"):
             owner = Owner(stage)
             (stage.desk / "wiki").mkdir()
             with (stage.desk / "home.toml").open("a") as inventory:
@@ -54,8 +53,6 @@ def test_an_app_restarts_once_for_new_units_and_keeps_its_layers(stage):
             for colour in ("red", "green"):
                 write_compose(stage, colour)
                 owner.asks("up --yes", 0)
-            stage.environment = today
-            owner.asks("upgrade --yes", 0)
             assert describe_web() == ([SCRIPT], True, 'green 100% \\ "ä"')
             starts = count_starts()
         assert describe_web() == ([RUNTIME], True, 'green 100% \\ "ä"')
@@ -68,7 +65,7 @@ def test_an_app_restarts_once_for_new_units_and_keeps_its_layers(stage):
         assert count_starts()[0] == starts[0] + 2
 
         owner.asks("rollback wiki --yes", 0)
-        assert describe_web() == ([SCRIPT], True, 'red 100% \\ "ä"')
+        assert describe_web() == ([RUNTIME], True, 'red 100% \\ "ä"')
         [successor] = {"pi1", "pi2"} - {find_holder().name}
         stage.pi(successor).run("systemctl", "start", UNIT)
         assert stage.pi(successor).run("podman", "ps", "--quiet").strip() == "", "it has no permit"

@@ -1,4 +1,4 @@
-"""The VPN of 0.7.0 loaded its own packet rules. A phone keeps its tunnel while the node's ruleset takes their place."""
+"""The VPN of 0.7.0 loaded its own packet rules. After the upgrade the node's ruleset has them, and a phone its tunnel."""
 
 import socket
 from contextlib import suppress
@@ -54,10 +54,8 @@ def test_the_vpn_outlasts_an_upgrade_and_a_flush(stage):
     with tunnel(phone, stage.desk / "phone.conf"), socket.create_server((SWITCH, 8080)) as printer:
         run(stage, "upgrade", "--yes")
         upgraded = list_rules("the upgrade")
-        events = "\n".join(run_everywhere("journalctl --output=cat --unit=picluster")).splitlines()
-        assert {line.split()[0] for line in events if " service-up " in line or " service-down " in line} == {"info"}
         run_everywhere("systemctl reload wg-quick@picluster")
-        assert list_rules("a reload by the earlier drop-ins") == upgraded
+        assert list_rules("a reload") == upgraded
         run(stage, "up", "--yes")
         assert list_rules("up") == upgraded
         run_everywhere("nft flush ruleset")

@@ -9,9 +9,8 @@ from picluster.power.drill.service_start import ServiceStartTimes, fetch_start_t
 from picluster.services.install.service_resources import format_lease_drop_in
 from tests.controller.shells import Answering
 from tests.power.drill.started_service import BOX, DATA, UNIT
-from tests.services.updates.earlier_release import INSTALLED_BY_0_3
 
-OPEN = ["/opt/picluster/bin/python3", "-m", "picluster.volumes.daemon.client", "open", "home", "home"]
+OPEN = ["picluster-runtime", "admit", "home", "volume=home"]
 
 
 def commands(*runs):
@@ -33,14 +32,14 @@ def events(*takings):
     return [json.dumps({"ok": True, "past": past})]
 
 
-BEFORE, MAIN = commands((["/bin/mkdir"], 410, 420)), commands((["/usr/bin/home"], 450, 0))
+MAIN = commands((["/usr/bin/home"], 450, 0))
 ANSWERS = {
     "monotonic_ns": ["1000", "a warning", "2000", "3000"],
     "agent.sock": events((5, "home", "pi3"), (90, "home", "pi1"), (95, "web", "pi1")),
     "home.service": times(100, 500),
-    "unit/home_2eservice": [commands((OPEN, 130, 400)), BEFORE, MAIN, commands()],
+    "unit/home_2eservice": [commands((OPEN, 130, 400)), MAIN],
     "container-box.service": times(510, 900),
-    "unit/container_2dbox_2eservice": [commands(), commands(), commands((["/usr/bin/podman"], 520, 800)), commands()],
+    "unit/container_2dbox_2eservice": [commands(), commands((["/usr/bin/podman"], 520, 800))],
 }
 
 
@@ -61,38 +60,21 @@ def test_a_unit_with_a_volume():
     assert asked().started_ms == 0.4
 
 
-NOTES = replace(UNIT, name="notes", volumes=(replace(DATA, name="notes"),))
-DROP_INS = {
-    "0.3.0": INSTALLED_BY_0_3["files"]["/etc/systemd/system/container-notes.service.d/picluster.conf"],
-    "this release": format_lease_drop_in(NOTES).splitlines(),
-}
-
-
-@pytest.mark.parametrize("release", DROP_INS)
-def test_the_opening_of_a_volume_is_found_among_the_commands_that_a_release_installs(release):
-    def runs(key):
-        lines = [line.partition("=+")[2] for line in DROP_INS[release] if line.startswith(f"{key}=")]
-        return commands(
-            *((line.split(), *((140, 390) if " open " in line or " admit " in line else (110, 120))) for line in lines)
-        )
-
-    answer = {"unit/home_2eservice": [runs("ExecCondition"), runs("ExecStartPre"), MAIN, commands()]}
-    assert asked(NOTES, **answer) == ServiceStartTimes(50, 90_000, None, 100_000, ((140_000, 390_000),), 450_000, 500_000)
+def test_the_opening_of_a_volume_is_found_among_the_commands_of_the_drop_in():
+    notes = replace(UNIT, name="notes", volumes=(replace(DATA, name="notes"),))
+    [line] = (line for line in format_lease_drop_in(notes).splitlines() if line.startswith("ExecCondition="))
+    answer = {"unit/home_2eservice": [commands((["/bin/true"], 110, 120), (line.split(), 140, 390)), MAIN]}
+    assert asked(notes, **answer) == ServiceStartTimes(50, 90_000, None, 100_000, ((140_000, 390_000),), 450_000, 500_000)
 
 
 def test_the_first_command_begins_before_its_unit_and_one_of_an_earlier_start_has_ended_by_then():
     for began_us, ended_us, volumes in ((99, 400, ((99_000, 400_000),)), (10, 99, ())):
-        answer = {"unit/home_2eservice": [commands((OPEN, began_us, ended_us)), BEFORE, MAIN, commands()]}
+        answer = {"unit/home_2eservice": [commands((OPEN, began_us, ended_us)), MAIN]}
         assert asked(**answer).volumes == volumes
 
 
 def test_a_container_after_another_service():
     assert asked(BOX, [UNIT]) == ServiceStartTimes(50, 90_000, 500_000, 510_000, (), 900_000, 900_000)
-
-
-def test_a_container_runs_before_it_is_ready():
-    waiting = {"unit/container_2dbox_2eservice": [*[commands()] * 3, commands((["/bin/sh"], 810, 890))]}
-    assert asked(replace(BOX, container=replace(BOX.container, ready=("true",))), **waiting).program_ns == 810_000
 
 
 @pytest.mark.parametrize(("main_process", "program_ns"), [("conmon", 700_000), ("picluster-runti", None)])
@@ -103,7 +85,7 @@ def test_a_container_runs_once_conmon_is_the_main_process_of_its_unit(main_proce
     assert fetch_start_times(shell, box, (), "pi1", lambda: 0).program_ns == program_ns
 
 
-@pytest.mark.parametrize("lines", [None, ["x"], ["x"] * 4, ['{"data": [[1]]}'] * 4])
+@pytest.mark.parametrize("lines", [None, ["x"], ["x"] * 2, ['{"data": [[1]]}'] * 2])
 def test_without_the_bus_only_the_whole_start_is_known(lines):
     assert asked(**{"unit/home_2eservice": lines}) == ServiceStartTimes(50, 90_000, began_ns=100_000, active_ns=500_000)
 

@@ -32,6 +32,6 @@ def archive_on_node(host: str, port: int, private_key: str) -> bytes:
             return b"".join(sftp.open(f"{folder}/{name}").read() for name in names)
     except paramiko.AuthenticationException as error:
         fix = "Check the password, and that this is the Pi set in [backup]"
-        raise BackupError(f"{host} rejected this password, or was set up with picluster 0.3.0 or earlier. {fix}") from error
+        raise BackupError(f"{host} rejected this password, or has no login for it. {fix}") from error
     except (OSError, EOFError, paramiko.SSHException) as error:
         raise BackupError(f"{host} is not responding ({error}). To find the Pis: picluster discover") from error
