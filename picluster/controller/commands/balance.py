@@ -18,7 +18,6 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.portable.console import has_keyboard
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import ControlError
-from picluster.inventory.files import read_inventory
 from picluster.inventory.toml.editor import format_toml_key
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
@@ -37,7 +36,6 @@ def run_balance(inventory_path: Path | None, *, dry_run: bool, as_json: bool, ye
 
             if not unused_nodes.use_more_nodes(session, offers):
                 return 1
-            inventory = read_inventory(path)
             is_ready = unused_nodes.await_replicas(cluster, offers)
         return balance_apps(cluster, dry_run=dry_run, as_json=as_json) or int(not is_ready)
 
