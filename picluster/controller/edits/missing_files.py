@@ -61,7 +61,7 @@ def _locate_file(app: AppSource, file: str) -> str:
 def _list_changed_variables(app: AppSource, asked: Inventory, text: str) -> list[str]:
     """Return the variables that `.env` could set, and whose values differ from those of the installed containers.
 
-    Releases before 0.7.0 have not recorded an app's files, so this is the only sign of one that is missing.
+    If the nodes have no record of an app's files, this is the only sign of one that is missing.
     """
     installed = read_installed(text)
     old_containers = {service.name: service.container for service in installed.services} if installed else {}

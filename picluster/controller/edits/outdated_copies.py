@@ -50,7 +50,7 @@ class AppliedSettings:
     when: str = ""
     digests: Digests = field(default_factory=dict)
     changed: Mapping[str, int] = field(default_factory=dict)
-    """The serial number of each setting's last change. 0.8.0 stores neither this nor the following fields."""
+    """The serial number of each setting's last change. A record may lack this and the following fields."""
     earlier: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The digests that each setting has had before."""
     copies: Mapping[str, int] = field(default_factory=dict)

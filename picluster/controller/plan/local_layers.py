@@ -1,4 +1,4 @@
-"""The layers that apps of picluster 0.7.0 have on their node alone, until `up` takes them into a volume."""
+"""The layers that apps of picluster 0.7.0 have on their node alone, until `upgrade` takes them into a volume."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def describe_oversized_layers(inventory: Inventory, facts: Mapping[str, Facts], 
             fix = "raise its size" if _has_fixed_size(volume, node.name) else f"free up space on {node.name}"
             yield (
                 f"{service.name} has {format_size(layer.bytes)} outside its mounts, but the volume {volume.name} has room "
-                f"for {format_size(room_bytes)}. It would not start after picluster up. First {fix}, or delete some "
+                f"for {format_size(room_bytes)}. It would not start after the upgrade. First {fix}, or delete some "
                 f"of these files. picluster up --force-recreate starts it without them, and keeps them on {node.name}: "
                 "picluster services kept"
             )

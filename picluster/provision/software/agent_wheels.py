@@ -62,7 +62,7 @@ Emit = Callable[[str], None]
 def build_picluster_wheel(cache: Path | None = None) -> Blob:
     """Build picluster's wheel from this installation.
 
-    Its version contains a digest of the content, as in 0.1.0+src0a1b2c3d4e5f. With `cache`, the files are read again
+    Its version contains a digest of the content, as in 1.2.0+src0a1b2c3d4e5f. With `cache`, the files are read again
     only after one of them has changed.
     """
     paths = _list_own_files()

@@ -25,7 +25,6 @@ from picluster.core.model.snapshot import (
 )
 from picluster.errors import ControlError
 from picluster.services.commands.service_lines import print_service_states
-from tests.agent.support.workbench import inventory
 
 PIS = ("pi1", "pi2", "pi3")
 PILED = dict.fromkeys("abc", "pi1")
@@ -55,7 +54,7 @@ def balanced(places, *, dry_run=False, as_json=False, refused=""):
             places[request["address"]] = request["to"]
         return {"status": {"node": node or "pi1", "cluster": to_plain(house(places))}}
 
-    return balance_apps(Agents(send), inventory(), dry_run=dry_run, as_json=as_json)
+    return balance_apps(Agents(send), dry_run=dry_run, as_json=as_json)
 
 
 @pytest.mark.slow

@@ -269,7 +269,7 @@ def _digest_name(name: bytes) -> str:
 
 
 def _read_copy(secrets: Secrets) -> LocalCopy:
-    """Return who this copy is, and its record. One of 0.8.0 does not say who wrote it, and counts as the copy's own."""
+    """Return who this copy is, and its record. One that does not say who wrote it counts as the copy's own."""
     content = _read_secret(secrets, APPLIED)
     names = _list_folder_names(secrets.directory.parent)
     writer = set()

@@ -110,6 +110,6 @@ def _read_archive(archive: bytes) -> dict[PurePosixPath, tuple[bytes, int]]:
             content = tar.extractfile(entry)
             if content is None or name.is_absolute() or ".." in name.parts:
                 raise BackupError(f"the archive contains {entry.name}, which picluster never puts there")
-            if name.name != "known_hosts.old":  # in archives of 0.3.0; the first login here writes another
+            if name.name != "known_hosts.old":  # OpenSSH's copy; the first login here writes another
                 files[name] = content.read(), entry.mode & 0o777
     return files

@@ -151,7 +151,7 @@ def await_restores(node: Node, request: dict[str, Any]) -> None:
     systemd is reloaded.
 
     `hold` maps each service to its unit and a drop-in that refuses a start while the service's marker file exists.
-    `programs` has the scripts that the drop-in calls, by path, since a new card and a node of 0.5.0 lack them.
+    `programs` has the scripts that the drop-in calls, by path, since a new card lacks them.
     """
     for path, program in request.get("programs", {}).items():
         if not node.locate(path).exists():

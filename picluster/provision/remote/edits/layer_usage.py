@@ -41,7 +41,7 @@ def find_layer_on_card(node: Node, name: str) -> Path | None:
 
 
 def _measure_local(node: Node, name: str, volume: str) -> dict[str, Any]:
-    """A container of 0.7.0 has its files in Podman's layer until its first start after the upgrade."""
+    """Measure for `picluster upgrade` the files that are still in Podman's layer, or on the card."""
     folders = [container.layer for container in list_containers(node) if container.name == name]
     folders.append(node.locate(f"{SET_ASIDE}/{name}/current/files"))
     top = node.locate(volume)
