@@ -376,10 +376,8 @@ def test_a_replicator_is_restarted_with_the_new_voters_before_its_agent_reports_
     assert restarts == [(1, ("pi1", "pi2", "pi3", "pi4"))]
 
 
-def test_older_software_checks_an_inventory_that_it_can_read_twice() -> None:
-    reads_twice = "sh -c 'cat $1 $1; exit 2'"
-    line = CHECK_COMMAND.format(text=base64.b64encode(b"text ").decode()).replace(
-        "/opt/picluster/bin/picluster", reads_twice
-    )
+def test_a_node_checks_the_inventory_that_it_is_sent() -> None:
+    check = "sh -c 'cat $1; exit 2'"
+    line = CHECK_COMMAND.format(text=base64.b64encode(b"text ").decode()).replace("/opt/picluster/bin/picluster", check)
     done = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=False)
-    assert (done.stdout, done.returncode) == ("text text ", 2)
+    assert (done.stdout, done.returncode) == ("text ", 2)

@@ -11,6 +11,7 @@ import pytest
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.install.agent import INVENTORY
+from picluster.controller.edits.verdict import EditVerdict
 from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.report_text import format_report
@@ -321,6 +322,7 @@ def test_updates_begin_from_the_inventory_that_ran_before_data_was_moved(stage: 
 
     stage.run(TextFile("agent", INVENTORY, b"old"))
     guard = SimpleNamespace(review=lambda plan, *_: plan, begin=move_data, end=lambda _ready: (), notes=None)
+    guard.verdict = EditVerdict()
     blueprint = Small([TextFile("agent", INVENTORY, b"new")], prepare=planned_from.append)
     with NodePool(stage.open, stage.heard.prompts()) as pool:
         up = ClusterProvisioner(stage.inventory, pool, blueprint, "me@here", stage.reach, lambda _seconds: None, edits=guard)

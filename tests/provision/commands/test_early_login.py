@@ -30,6 +30,9 @@ class Login:
         self.requests.append(request["do"])
         return iter(())
 
+    def run(self, _command, _emit, **_options):
+        return 0
+
     def close(self):
         self.closed.set()
 
