@@ -26,8 +26,7 @@ RETIRED_UNITS = (
 )
 """The scan of layers and the packet rules of old addresses, as 0.7.0 had them."""
 OLD_ADDRESS_SCRIPT = "/usr/local/libexec/picluster-old-addresses"
-RETIRED_FILES = (OLD_ADDRESS_SCRIPT, "/var/lib/picluster/old-addresses", "/usr/local/libexec/picluster-start-container")
-"""The last one started containers in 0.5.0."""
+RETIRED_FILES = (OLD_ADDRESS_SCRIPT, "/var/lib/picluster/old-addresses")
 LEFTOVERS = FactsQuery(secrets=(*(f"{UNITS}/{name}" for name in RETIRED_UNITS), *RETIRED_FILES))
 
 

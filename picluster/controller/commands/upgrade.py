@@ -31,7 +31,7 @@ from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
 from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.report import Report, State
-from picluster.controller.plan.up import Survey
+from picluster.controller.plan.up import Survey, stops_the_agent
 from picluster.controller.plan.upgrade import Upgrade
 from picluster.controller.plan.upgrade_in_one_go import REPEAT, ClusterStop
 from picluster.core.console.command import Command
@@ -44,6 +44,7 @@ from picluster.provision.commands.ssh_session import Session, identify_controlle
 from picluster.provision.migrations import FindOlderRelease
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.plan import NodePlan, Plan
 
 SOFTWARE = ("agent",)
 PARTS = ("packages", *SOFTWARE, "services")
@@ -136,7 +137,8 @@ class UpgradeInOneGo(UpRun):
                 f"{node} has {older}, so all Pis are upgraded in one go. All apps and addresses stop meanwhile",
                 *describe_oversized_layers(inventory, survey.facts, self._session.pool),
             )
-            survey = replace(survey, plan=replace(survey.plan, notices=(*notices, *survey.plan.notices)))
+            plans = tuple(map(_drop_handovers, survey.plan.nodes))
+            survey = replace(survey, plan=Plan(plans, (*notices, *survey.plan.notices)))
         super()._show_plan(inventory, survey)
 
     def _carry_out(self, planned: PlannedRound) -> Report:
@@ -157,6 +159,11 @@ class UpgradeInOneGo(UpRun):
 
     def _plan_stop(self, inventory: Inventory, survey: Survey) -> ClusterStop:
         return ClusterStop(inventory, survey, self._holdings, self._session.pool, identify_controller())
+
+
+def _drop_handovers(plan: NodePlan) -> NodePlan:
+    """Return the plan without the remark that the agent hands its addresses over, since no other agent runs then."""
+    return replace(plan, changes=tuple(replace(one, meaning="") if stops_the_agent(one) else one for one in plan.changes))
 
 
 def _join_reports(first: Report, last: Report) -> Report:
