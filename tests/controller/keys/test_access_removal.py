@@ -68,7 +68,7 @@ class Cluster:
             node.stock_units.add(UNIT)
         self.off = set()
         self.records = dict.fromkeys(self.nodes, AppliedSettings())
-        monkeypatch.setattr(NodeConnector, "open", lambda *_: SimpleNamespace(close=lambda: None))
+        monkeypatch.setattr(NodeConnector, "open", lambda *_: SimpleNamespace(close=lambda: None, run=lambda *_, **__: 0))
         for module in (access_removal, guard):
             monkeypatch.setattr(module, "send_quietly", self._send)
         monkeypatch.setattr(access_removal, "apply_steps", self._apply)
