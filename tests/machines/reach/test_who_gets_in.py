@@ -2,6 +2,8 @@
 
 The programs of Debian are real. busybox stands in for the guarded app, Home Assistant and Zigbee2MQTT, so their own logins
 are not tested, only that Zigbee2MQTT finds a token. Not covered: IPv6, and Pi-hole, which cannot run beside `dns`.
+
+The Pis have Debian 12, since the Slurm of Debian 13 does not start where the lab's machine has control groups of version 1.
 """
 
 import ctypes
@@ -21,6 +23,7 @@ import pytest
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.lab.booted.hardware import Hardware
 from tests.docker_judge import images
 from tests.machines.reach.clients import CLONE_NEWNET, find_network
 from tests.machines.support.dns_client import question
@@ -283,7 +286,7 @@ def connect_foreign_network(router):
 
 
 @pytest.mark.needs("wg", "wireguard-go", "nft", "ip", "smbclient", "nfs-ls")
-@fresh(3, powered=False, prepared=True, most_s=900.0)
+@fresh(3, powered=False, prepared=True, hardware=Hardware(debian=12), most_s=900.0)
 def test_every_port_answers_as_the_manual_says_before_and_after_a_failover(stage):
     router = stage.world.connect_guest("router", ROUTER_MAC, [f"{ROUTER}/24"])
     phone, foreign = phone_beyond(router), connect_foreign_network(router)
