@@ -23,6 +23,7 @@ import pytest
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.lab.cluster_files import SERVICE_PORT
 from tests.docker_judge import images
 from tests.machines.reach.clients import CLONE_NEWNET, find_network
 from tests.machines.support.dns_client import question
@@ -76,6 +77,9 @@ address = "{NOTES}"
 [sites."{SITE}"]
 service = "notes"
 users = "family"
+
+[sites."hello.home"]
+service = "hello"
 
 [services.visitor]
 image = "127.0.0.1:{PORT}/visitor:1"
@@ -153,7 +157,7 @@ CLIENTS = {
     "UDP 67": partial(send_datagram, request=(DHCP_INFORM + b"\x63\x82\x53\x63\x35\1\x08\xff").ljust(300, b"\0")),
     "TCP 111": lambda place: OPEN if exchange(place, b"\x80\0\0\x28" + PORTMAP_NULL) else CLOSED,
     "UDP 111": partial(send_datagram, request=PORTMAP_NULL),
-    "TCP 443": ask_http,
+    "TCP 443": partial(ask_http, path="/name", host="hello.home"),
     "TCP 445": partial(ask_by_program, ("smbclient", "//{}/shared", "-N", "-c", "ls"), LOGIN),
     "TCP 1883": ask_mqtt,
     "TCP 2049": ask_nfs,
@@ -204,6 +208,7 @@ def list_places(stage):
             for address in own:
                 if host.partition("%")[0] in (address, "*", "0.0.0.0", "[::]", f"[::ffff:{address}]"):
                     places.setdefault(port, set()).add((address, int(number)))
+    places.pop(f"UDP {SERVICE_PORT}", None)  # the lab's own responder
     return places
 
 
