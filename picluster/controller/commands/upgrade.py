@@ -146,7 +146,7 @@ class UpgradeInOneGo(UpRun):
         if planned.survey.plan.refusals or is_moving_data:
             return super()._carry_out(planned)
         inventory, content = self._software_settings.installed.merge_into(planned.inventory, planned.content)
-        up = self._provisioners.create(self._software_settings, inventory, content, self._own_text)
+        up = self._provisioners.create(self._software_settings, inventory, content, self._own_text, self._inventory)
         if self._older:
             self._plan_stop(planned.inventory, planned.survey).carry_out(planned.survey.first_starts)
         software = up.apply(up.survey(inventory.nodes, SOFTWARE))
