@@ -69,6 +69,7 @@ from picluster.core.model.messages import (
     DataReports,
     Fragment,
     Heartbeat,
+    Ignored,
     Probe,
     Services,
 )
@@ -312,7 +313,7 @@ class Agent:
                 with self._effects.batch():
                     for message in received.message.messages:
                         self._carry_out(self.member.receive(clock.now_ns(), received.sender, received.incarnation, message))
-            elif not isinstance(received.message, Heartbeat | Fragment | Probe):
+            elif not isinstance(received.message, Heartbeat | Fragment | Probe | Ignored):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()
                 if not self.latency_meter.consume_answer(now_ns, received):
