@@ -41,7 +41,7 @@ def test_a_new_topic_is_random_private_and_shown_as_a_code(home, capsys):
     assert first.url != second.url
     assert (home.parent / "home.secrets/notify.json").stat().st_mode & 0o777 == 0o600
     assert first.url.rpartition("/")[2] in capsys.readouterr().out
-    assert notify("show", "ntfy") == 0
+    assert main(["notify", "show", "ntfy"]) == 0
     assert "█▀▀▀▀▀█" in capsys.readouterr().out
 
 
@@ -59,7 +59,7 @@ def test_nodes_get_settings_only_while_there_is_a_receiver(home, capsys):
     assert notify("remove", "webhook") == 0
     assert build_node_settings(str(home), inventory) is None
     capsys.readouterr()
-    assert notify("--json") == 0
+    assert main(["notify", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["receivers"] == []
 
 
