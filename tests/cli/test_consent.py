@@ -37,6 +37,8 @@ QUESTIONS = {
     "controller/commands/key": [NAMED],
     "controller/commands/node": [UNDOABLE, NAMED, NAMED],
     "controller/commands/reset": [NAMED],
+    "controller/commands/service_password": [NAMED],
+    "controller/commands/vpn": [NAMED],
     "controller/plan/commands/plan_consent": [UNDOABLE, UNDOABLE],
     "controller/plan/commands/sudo_offer": [NOT_BY_YES],
     "controller/recovery/commands/node_actions": [UNDOABLE],
