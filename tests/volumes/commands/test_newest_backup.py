@@ -70,6 +70,7 @@ def delete_kept(session, _patch, ask):
 def delete_layer(session, patch, ask):
     patch(recreate, "send_to_node", lambda *_: SimpleNamespace(bytes=9, free_bytes=1, is_large=True))
     patch(recreate, "ask_yes_or_no", ask)
+    patch(recreate, "OwnedStop", lambda *_: None)
     recreator = recreate._Recreator(session, None, SimpleNamespace(may_ask=True, deletes=False))
     recreator.measure_and_ask(session.inventory.services[0], "pi1")
 
