@@ -34,8 +34,6 @@ from tests.dashboard import example
 from tests.provision.example_nodes import TRIXIE
 
 MORE = """
-[backup]
-to = "pi3"
 [sites]
 address = "web"
 [sites."photos.home"]
