@@ -13,9 +13,9 @@ from pathlib import Path
 from picluster.core.private_values import format_values
 from picluster.inventory import load
 from picluster.runtime.system.private_values import reveal_settings
+from picluster.runtime.unit_settings import SETTING, parse_settings
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.private_values import collect_values, values_path
-from picluster.services.containers.unit_settings import SETTING, parse_settings
 from tests.patience import until
 from tests.provision.example_nodes import INVENTORY
 from tests.support.step_script import StepScript

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from ipaddress import IPv4Network, ip_network
 
 from picluster.inventory.site_paths import EXACT, covers_path
-from picluster.services.containers.places import CONTAINERS
+from picluster.runtime.places import CONTAINERS
 from picluster.sites import relay
 from picluster.sites.settings import Site
 

@@ -12,7 +12,7 @@ from zlib import crc32
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.model.service_notes import ports_stamp_path
 from picluster.core.unit_steps import UnitStep, format_step
-from picluster.services.containers.places import GATEWAY
+from picluster.runtime.places import GATEWAY
 from picluster.services.links.peers import find_calling_address, get_network
 from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import pihole_page, relay

@@ -19,8 +19,8 @@ from picluster.core.portable.atomic import write_atomically
 from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 from picluster.monitoring.web.page_access import is_served_at
+from picluster.runtime.rules.rule_file import NODE_ADDRESSES
 from picluster.services.firewall.node_addresses import NodeAddresses
-from picluster.services.firewall.rule_file import NODE_ADDRESSES
 from picluster.services.health.called_ports import add_called_ports
 from picluster.services.old_addresses.section import get_old_addresses
 from picluster.services.worker import check_called_ports

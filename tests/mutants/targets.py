@@ -140,7 +140,7 @@ TARGETS = {
     ),
     "packet-rules": Target(
         "controller/plan/packet_rules.py services/firewall/containers.py services/old_addresses/section.py "
-        "agent/system/ruleset_watch.py services/firewall/selection.py services/firewall/lost_rules.py",
+        "agent/system/ruleset_watch.py runtime/rules/rule_selection.py services/firewall/lost_rules.py",
         "services/old_addresses/test_ports.py agent/system/test_ruleset_watch.py",
         "services/firewall services/old_addresses/test_packet_rules.py sites/vpn/test_forwarding.py",
     ),

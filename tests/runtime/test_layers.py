@@ -9,8 +9,9 @@ import pytest
 
 from picluster.apps.moves.layers.requests import COPY_INTO_LAYER
 from picluster.inventory.images.known_images import find_known_image
+from picluster.runtime.layer_places import DISPOSABLE
 from picluster.services.files.system.container_side import LAYER_OPTION
-from picluster.services.layers.places import DISPOSABLE, STORED_TARGET
+from picluster.services.layers.places import STORED_TARGET
 from tests.podman import OWNER, own_podman
 
 pytestmark = [

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from picluster.core.conditions.reasons import Code
 from picluster.provision.remote.edits import fresh_layer
-from picluster.services.layers.places import FRESH_REQUESTS, SET_ASIDE
+from picluster.runtime.layer_places import FRESH_REQUESTS, SET_ASIDE
 from tests.runtime.test_fresh_layers import app, list_kept, mounted, pytestmark, read_note, request  # noqa: F401
 
 # ruff: noqa: F811

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.services.containers.places import LINKS
+from picluster.runtime.places import LINKS
 from picluster.services.links.install import format_links
 from tests.services.links.homes import OLD, write_home
 from tests.support.step_script import StepScript

@@ -5,9 +5,9 @@ import os
 import pytest
 
 from picluster.inventory import load
+from picluster.runtime.rules.one_off import InstalledUnit, OneOff, OneOffPlan
 from picluster.runtime.system.one_off import main
 from picluster.services.containers.install import format_container_unit
-from picluster.services.containers.one_off import InstalledUnit, OneOff, OneOffPlan
 from picluster.services.install.service_resources import format_lease_drop_in
 from picluster.services.layers.places import STORED_TARGET
 from tests.podman import settings_of

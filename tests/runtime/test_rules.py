@@ -10,7 +10,7 @@ from picluster.runtime.rules.layer_choice import LayerChange, LayerKey, digest_s
 from picluster.runtime.rules.logs import complete_log
 from picluster.runtime.rules.name_server import build_name_server_options, list_reachable_resolvers
 from picluster.runtime.rules.ports import UdpPorts, list_udp_ports
-from picluster.services.containers.unit_settings import UnitSettings, format_settings_lines
+from picluster.runtime.unit_settings import UnitSettings, format_settings_lines
 from tests.podman import settings_of
 
 FILES = (b"B=2\n\n#c\nA=1\n\n", "C=é".encode(), b"")

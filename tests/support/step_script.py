@@ -10,10 +10,9 @@ from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeContext
 from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.software.unit_files import read_runtime_programs, read_unit_files
-from picluster.services.containers.places import PINS
+from picluster.runtime.places import LOGS, PINS
+from picluster.runtime.rules.rule_file import RULES
 from picluster.services.firewall.install import PROGRAM
-from picluster.services.firewall.rule_file import RULES
-from picluster.services.logs.places import LOGS
 from tests.support.standalone import install_program
 
 

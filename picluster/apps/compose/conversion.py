@@ -39,7 +39,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quote_value
-from picluster.services.containers.places import GATEWAY
+from picluster.runtime.places import GATEWAY
 from picluster.services.containers.podman_command import format_podman_options
 
 MOST_SERVICES = 100

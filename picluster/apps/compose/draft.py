@@ -25,7 +25,7 @@ from picluster.core.model.services import STOP_S, Check, Service
 from picluster.inventory.apps import LONGEST_NAME, part_name
 from picluster.inventory.service_spec import START_S, MountSpec, ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
-from picluster.services.containers.places import CONTAINERS
+from picluster.runtime.places import CONTAINERS
 
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """The first address for imported containers, in the middle of Podman's default network, 10.88.0.0/16. Containers without a

@@ -26,7 +26,7 @@ from picluster.core.model.containers import (
 )
 from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath
-from picluster.services.containers.places import CONTAINERS, GATEWAY
+from picluster.runtime.places import CONTAINERS, GATEWAY
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
 ANY_ADDRESS = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?:/\d\d?)?")

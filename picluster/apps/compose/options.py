@@ -15,9 +15,9 @@ from picluster.core.model.containers import (
     Namespaces,
     Ulimit,
 )
+from picluster.runtime.places import GATEWAY, NAME_SERVER
 from picluster.services.containers.limits import parse_megabytes
 from picluster.services.containers.option_reader import parse_tmpfs
-from picluster.services.containers.places import GATEWAY, NAME_SERVER
 
 DOCKER_GATEWAY = "172.17.0.1"
 ARM_PLATFORM = re.compile(r"linux/(?:arm.*|aarch64)")

@@ -17,8 +17,8 @@ from picluster.core.model.containers import (
 )
 from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath
+from picluster.runtime.places import GATEWAY
 from picluster.services.containers.option_reader import parse_port_numbers
-from picluster.services.containers.places import GATEWAY
 
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses to read, not to listen on
 DOCKER_NETWORKS = IPv4Network("172.16.0.0/12")

@@ -9,11 +9,11 @@ from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.section import Section
 from picluster.core.frozen import replace
 from picluster.inventory.value_reader import quote_value
+from picluster.runtime.places import USUAL_ALLOWANCE_MB
 from picluster.services.containers.limits import (
     LIMIT_OPTIONS,
     parse_megabytes,
 )
-from picluster.services.logs.places import USUAL_ALLOWANCE_MB
 
 LIMITS = {
     "mem_limit": "memory_mb",

@@ -15,7 +15,7 @@ from picluster.apps.links.mentions import find_mentions, guess_ports, list_port_
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container, Links
 from picluster.inventory.value_reader import Table, quote_value
-from picluster.services.containers.places import GATEWAY
+from picluster.runtime.places import GATEWAY
 from picluster.services.links.machine_ports import GATEWAY_NAME, LOOPBACK_NAMES
 from picluster.services.links.peers import DOCKER_GATEWAY, can_be_called
 

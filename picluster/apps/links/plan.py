@@ -22,7 +22,7 @@ from picluster.core.texts.amounts import join_first_few
 from picluster.inventory import load
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse_toml
-from picluster.services.containers.places import CONTAINERS
+from picluster.runtime.places import CONTAINERS
 from picluster.services.links.calls import list_links
 
 MOST_FILES = 12

@@ -38,9 +38,9 @@ from picluster.core.system.clock import BootClock
 from picluster.errors import BackupError
 from picluster.inventory.groups import group_of
 from picluster.provision.remote.node import Node
+from picluster.runtime.system.service_leases import lease_end_ns
 from picluster.services.system.stored_images import find_paths_without_volume
 from picluster.volumes.install.volume_space import COPIES
-from picluster.volumes.system.service_leases import lease_end_ns
 
 PROGRESS_PERIOD_S = 2.0
 CONTAINERS = "/var/lib/containers"

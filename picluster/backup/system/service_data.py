@@ -27,7 +27,8 @@ from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.provision.remote.edits import swap
 from picluster.provision.remote.failure import Failure
-from picluster.services.system.container_entry import enter_container, refuse_paused_service
+from picluster.runtime.system.running_containers import refuse_paused_service
+from picluster.services.system.container_entry import enter_container
 from picluster.services.system.container_process import ContainerCommand
 from picluster.volumes.system.btrfs import PLACE
 

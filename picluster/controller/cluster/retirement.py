@@ -24,8 +24,8 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, Restore, Run
 from picluster.provision.versions import STAMPS
+from picluster.runtime.rules.rule_file import RULES
 from picluster.services.firewall.install import REMOVE_RULES
-from picluster.services.firewall.rule_file import RULES
 from picluster.services.install.service_resources import LIST, boot_drop_in_path, get_installed_entries
 from picluster.services.updates.node_paths import RECORDS
 from picluster.services.updates.record import offer_stamp_name

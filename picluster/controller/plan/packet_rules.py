@@ -18,7 +18,7 @@ from picluster.sites.vpn.service import INTERFACE, find_vpn_service
 
 
 def derive_packet_rules(context: NodeContext) -> str:
-    """Return the text of the node's file (`picluster.services.firewall.rule_file`). It is empty if there is no rule."""
+    """Return the text of the node's file (`picluster.runtime.rules.rule_file`). It is empty if there is no rule."""
     inventory = context.inventory
     services = list_planned_services(inventory, context.node)
     files = context.material.service_files

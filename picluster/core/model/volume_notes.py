@@ -1,8 +1,13 @@
-"""Names of the notes that the replicator keeps in /run for the executor and for `up`."""
+"""The replicator's socket in /run, and the notes that it keeps there for the executor and for `up`."""
 
 from __future__ import annotations
 
 NOTES_DIR = "/run/picluster-volumes"
+SOCKET = "replicator.sock"
+STARTING_S = 20.0
+"""How long a request waits for the replicator, since at boot a service may start before it."""
+RESTARTING_S = 5.0
+"""When a service ends, the replicator may be restarting, or have left with its last volume."""
 
 
 def closing_note_name(volume: str) -> str:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from picluster.runtime.places import CONTAINERS, GATEWAY, NAME_SERVER
 from picluster.runtime.rules import name_server
-from picluster.services.containers.places import CONTAINERS, GATEWAY, NAME_SERVER
 
 SENDER_TABLE = "netdev picluster_own"
 

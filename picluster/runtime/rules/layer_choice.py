@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from picluster.services.layers.places import REPLACED_PREFIX, is_replaced_by_update
+from picluster.runtime.layer_places import REPLACED_PREFIX, is_replaced_by_update
 
 CURRENT = "current"
 ANY_SETTINGS = "any"

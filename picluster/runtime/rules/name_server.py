@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from picluster.services.containers.places import GATEWAY, NAME_SERVER
+from picluster.runtime.places import GATEWAY, NAME_SERVER
 
 PORT = 53011
 """The container may need port 53 itself."""

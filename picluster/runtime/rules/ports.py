@@ -29,7 +29,7 @@ def list_udp_ports(podman_words: Iterable[str]) -> Iterator[UdpPorts]:
 
 
 def format_private_port_rules(invocation: str, proxy_address: str, endpoints: Iterable[str]) -> str:
-    """Return the lines of `picluster.services.firewall.rule_file` for one run of a container, after a line that names it."""
+    """Return the lines of `picluster.runtime.rules.rule_file` for one run of a container, after a line that names it."""
     lines = [
         f"start {invocation}",
         f"always - add table {PRIVATE_TABLE}",

@@ -6,11 +6,10 @@ import os
 from contextlib import suppress
 
 from picluster.core.unit_steps import RESTORE_UNFINISHED, describe_interrupted_restore
-from picluster.runtime.places import PERMITS, PYTHON
+from picluster.runtime.places import FAILED, PERMITS, PYTHON, SKIPPED, UPDATER, UPDATES
 from picluster.runtime.rules.admission import is_permit_valid, is_stopped_by_owner
 from picluster.runtime.system.notes import complain, forget_refusal, note_refusal, read_boot_clock_ns, read_text
 from picluster.runtime.system.volumes import open_volume
-from picluster.services.updates.node_paths import FAILED, PROGRAM, RECORDS, SKIPPED
 
 
 def admit(service: str, *settings: str) -> int:
@@ -63,13 +62,13 @@ def check_markers(service: str, code: str, message: str, position: str, *markers
 
 def prepare_update(unit: str) -> int:
     """While an update of the unit is open, become the program that puts the version in place which belongs to the data."""
-    marker = f"{RECORDS}/{unit}.open"
+    marker = f"{UPDATES}/{unit}.open"
     if not os.path.exists(marker):
         return 0
     with suppress(OSError):
         group, end, _ = read_text(marker).partition("\n")
         if end:
-            os.execv(PYTHON, [*PROGRAM, "prepare", group.strip(), unit])  # noqa: S606  it needs no shell
+            os.execv(PYTHON, [*UPDATER, "prepare", group.strip(), unit])  # noqa: S606  it needs no shell
         if not os.path.exists(marker):  # the update has ended just now
             return 0
     complain(f"the open update of {unit} cannot be prepared, since {marker} or {PYTHON} cannot be read. Run picluster up")

@@ -11,12 +11,12 @@ import sys
 from contextlib import chdir
 from typing import Any
 
+from picluster.runtime.places import INTERNAL, NAME_SERVER, NAMES, UPSTREAM
 from picluster.runtime.system.layers.overlay import mount_layer
 from picluster.runtime.system.network.inside import ContainerNetwork, set_up_network
 from picluster.runtime.system.network.links import connect_or_log
 from picluster.runtime.system.network.node import allow_hairpins
 from picluster.runtime.system.programs import log_with_tag, read_command_line
-from picluster.services.containers.places import INTERNAL, NAME_SERVER, NAMES, UPSTREAM
 
 
 def run_hook(*jobs: str, name: str = "") -> int:

@@ -13,9 +13,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NoReturn
 
+from picluster.runtime.places import HOOKS
 from picluster.runtime.system.hook import run_hook
 from picluster.runtime.system.notes import remove_file, write_text
-from picluster.services.containers.places import HOOKS
 
 OWN_HOOKS = "/run/picluster-hooks"
 RELAY = 'echo $$ >"$0/request" && read -r code <"$0/answer" && exit "$code"'

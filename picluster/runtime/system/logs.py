@@ -7,10 +7,10 @@ import time
 from contextlib import suppress
 
 from picluster.core.portable.processes import run
+from picluster.runtime.places import ALLOWANCES, LOGS, USUAL_ALLOWANCE_MB, log_path
 from picluster.runtime.rules.logs import complete_log, count_excess_bytes
 from picluster.runtime.system.notes import complain, read_text, remove_file
 from picluster.runtime.system.programs import succeeds
-from picluster.services.logs.places import ALLOWANCES, LOGS, USUAL_ALLOWANCE_MB, log_path
 
 LONGEST_ENTRY_BYTES = 65_536
 KEPT_S = 7 * 86_400

@@ -1,4 +1,4 @@
-"""Runs a one-off container (`picluster.services.containers.one_off`). This needs the full installation.
+"""Runs a one-off container (`picluster.runtime.rules.one_off`). This needs the full installation.
 
     ORDER             checks the order, starts the transient unit, and stops that if the caller goes away
     run FOLDER        the unit's main process
@@ -29,7 +29,8 @@ from picluster.core.model.service_notes import restore_marker_path
 from picluster.core.portable.processes import capture, run, run_interactively
 from picluster.core.unit_steps import UnitStep, describe_interrupted_restore
 from picluster.provision.remote.failure import Failure
-from picluster.runtime.places import CONTAINER_MARK
+from picluster.runtime.places import CONTAINER_MARK, PINS, UPDATES
+from picluster.runtime.rules.one_off import LABEL, PROGRAM, InstalledUnit, OneOff, OneOffPlan
 from picluster.runtime.system.hook_server import serve_hook
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
@@ -39,6 +40,8 @@ from picluster.runtime.system.notes import complain, read_boot_clock_ns, read_te
 from picluster.runtime.system.preparations import prepare_files
 from picluster.runtime.system.private_values import pass_privately, reveal_settings
 from picluster.runtime.system.programs import succeeds
+from picluster.runtime.system.running_containers import NOT_STARTED, find_running_container, refuse_paused_service
+from picluster.runtime.system.service_leases import lease_end_ns
 from picluster.runtime.system.start import (
     TERMINATED,
     clean_pins_around,
@@ -48,11 +51,6 @@ from picluster.runtime.system.start import (
 )
 from picluster.runtime.system.stop import clean_up, remove_container
 from picluster.runtime.system.volumes import open_volume, release_volumes
-from picluster.services.containers.one_off import LABEL, PROGRAM, InstalledUnit, OneOff, OneOffPlan
-from picluster.services.containers.places import PINS
-from picluster.services.system.container_entry import NOT_STARTED, enter_container, refuse_paused_service
-from picluster.services.updates.node_paths import RECORDS
-from picluster.volumes.system.service_leases import lease_end_ns
 
 KILLED = 128 + signal.SIGKILL
 STOP_S = 10
@@ -95,15 +93,10 @@ def _plan(order: OneOff) -> OneOffPlan:
     refuse_paused_service(name)
     if (state := _read_state(service_unit)) not in ("active", "inactive", "failed"):
         raise Failure(f"{name} is starting or stopping. Try again, or first run: picluster stop {name}")
-    if state == "active" and order.is_for_files and _is_container_running(name):
+    is_running = state == "active" and find_running_container(name) is not None
+    if is_running and order.is_for_files:
         raise Failure(f"{name} has just started. Try again")
-    return OneOffPlan(order, unit, state == "active", state == "active" and _is_container_running(name))
-
-
-def _is_container_running(name: str) -> bool:
-    with suppress(Failure):
-        return bool(enter_container(name))
-    return False
+    return OneOffPlan(order, unit, state == "active", is_running)
 
 
 def _supervise(plan: OneOffPlan) -> int:
@@ -155,7 +148,7 @@ def _admit(plan: OneOffPlan) -> None:
         raise Failure(f"this node does not hold the address of {name}. See picluster ps")
     if plan.is_unit_active:
         return
-    if os.path.exists(f"{RECORDS}/{container_unit_name(name)}.open"):
+    if os.path.exists(f"{UPDATES}/{container_unit_name(name)}.open"):
         raise Failure(f"an update of {name} is not finished. Start the app, and run picluster up")
     if os.path.exists(restore_marker_path(name)):
         raise Failure(f"{name} waits for its earlier data. Run picluster recover")

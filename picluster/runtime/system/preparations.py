@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
+from picluster.runtime.layer_places import SET_ASIDE
+from picluster.runtime.places import INSIDE
 from picluster.runtime.system.layers.from_podman import is_app
 from picluster.runtime.system.layers.placement import place_layers
 from picluster.runtime.system.layers.renames import follow_rename
@@ -14,8 +16,6 @@ from picluster.runtime.system.mounts.first_files import NewContainer, adopt_fold
 from picluster.runtime.system.mounts.folders import find_folder
 from picluster.runtime.system.mounts.seed_marks import is_seed_new
 from picluster.runtime.system.notes import note_path
-from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import SET_ASIDE
 
 
 def plant_seed(service: str, volume: str, path: str, archive: str) -> int:

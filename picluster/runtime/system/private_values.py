@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from picluster.core.private_values import NO_EVENTS, is_hidden, parse_values
-from picluster.services.containers.unit_settings import UnitSettings, replace_in_settings
+from picluster.runtime.unit_settings import UnitSettings, replace_in_settings
 
 LABEL_NAME = re.compile(r"\w[\w./-]*")
 LONGEST_LINE_BYTES = 60_000

@@ -17,8 +17,8 @@ import sys
 from collections.abc import Sequence
 
 from picluster.core.unit_steps import UnitStep
+from picluster.runtime.places import FAILED
 from picluster.runtime.system.notes import complain
-from picluster.services.updates.node_paths import FAILED
 
 # ruff: noqa: PLC0415
 
@@ -62,7 +62,7 @@ def _run_command(arguments: Sequence[str]) -> int:
 
 
 def _run_container_command(command: str, service: str) -> int:
-    from picluster.services.containers.unit_settings import parse_settings
+    from picluster.runtime.unit_settings import parse_settings
 
     try:
         settings, unknown_keys = parse_settings("" if sys.stdin.isatty() else sys.stdin.read())

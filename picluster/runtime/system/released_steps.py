@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from picluster.runtime.system import checks, start, stop
 from picluster.runtime.system.supervisor import Supervisor
-from picluster.services.containers.unit_settings import UnitSettings
+from picluster.runtime.unit_settings import UnitSettings
 
 PREPARATION_WORDS = {"create": 2, "renew": 4}
 """All others have three. The last one of `renew` is not used."""

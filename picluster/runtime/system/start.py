@@ -10,7 +10,7 @@ from pathlib import Path
 
 from picluster.core.portable.processes import replace_process, run, run_interactively
 from picluster.core.unit_steps import RUNTIME, SECRET_WORD, UnitStep
-from picluster.runtime.places import ANSWER_MARK, CONMON_PID, CONTAINER_MARK
+from picluster.runtime.places import ANSWER_MARK, CONMON_PID, CONTAINER_MARK, log_path
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
@@ -30,8 +30,7 @@ from picluster.runtime.system.private_values import pass_privately, reveal_setti
 from picluster.runtime.system.programs import list_children, read_command_line, report_failure
 from picluster.runtime.system.stop import find_exit_code, remove_container
 from picluster.runtime.system.supervisor import Supervisor
-from picluster.services.containers.unit_settings import UnitSettings
-from picluster.services.logs.places import log_path
+from picluster.runtime.unit_settings import UnitSettings
 
 NOT_CREATED = (125, 126, 127)
 """The exit codes that are Podman's own (man 1 podman-run)."""

@@ -15,7 +15,7 @@ from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
 from picluster.runtime.system.private_values import list_event_options
 from picluster.runtime.system.programs import report_failure
-from picluster.services.containers.unit_settings import UnitSettings
+from picluster.runtime.unit_settings import UnitSettings
 
 EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'
 KILLED = 137

@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from picluster.core.model.volume_notes import NOTES_DIR
+from picluster.core.model.volume_notes import NOTES_DIR, RESTARTING_S, SOCKET, STARTING_S
 from picluster.core.system.request_client import RequestClient
 from picluster.runtime.places import PYTHON
 from picluster.runtime.system.notes import complain
-from picluster.volumes.system.opening_note import note_answer, note_request
-from picluster.volumes.system.replicator_request import RESTARTING_S, SOCKET, STARTING_S
+from picluster.runtime.system.opening_note import note_answer, note_request
 
 ANSWER_S = 3_600.0
 OPEN_ATTEMPTS = 3

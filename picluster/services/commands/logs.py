@@ -33,9 +33,9 @@ from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.run_command import combine_exit_codes
+from picluster.runtime.places import LOGS
 from picluster.services.commands.start_stop import require_services
 from picluster.services.logs.merging import MergedLog
-from picluster.services.logs.places import LOGS
 from picluster.services.logs.remote.reader import Query, read_lines
 from picluster.services.logs.requests import StreamServiceLog
 from picluster.services.orders.control import list_service_nodes

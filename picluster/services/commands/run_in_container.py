@@ -21,6 +21,7 @@ from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import open_session
+from picluster.runtime.rules.one_off import OneOff
 from picluster.services.commands.exec_arguments import separate_exec_command
 from picluster.services.commands.exec_in_container import AS_ROOT, ProcessOptions, build_node_ssh_command
 from picluster.services.commands.running_container import (
@@ -29,7 +30,6 @@ from picluster.services.commands.running_container import (
     reach_container,
     refuse_unless_in_control,
 )
-from picluster.services.containers.one_off import OneOff
 from picluster.services.orders.control import get_service_view
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 

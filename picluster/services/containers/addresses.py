@@ -6,7 +6,7 @@ from ipaddress import ip_network
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.services.containers.places import CONTAINERS
+from picluster.runtime.places import CONTAINERS
 
 
 def explain_unusable_address(inventory: Inventory, service: Service) -> tuple[str, str] | None:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
-from picluster.services.containers.places import INSIDE, PINS
+from picluster.runtime.places import INSIDE, PINS
 
 
 @frozen_dataclass

@@ -20,13 +20,13 @@ from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
+from picluster.runtime.unit_settings import UnitSettings, format_settings_lines, replace_in_settings
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import list_preparations, plan_container_mounts
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import build_limit_settings, compute_cpu_percent
 from picluster.services.containers.podman_command import build_podman_command
 from picluster.services.containers.private_values import collect_values, values_path
-from picluster.services.containers.unit_settings import UnitSettings, format_settings_lines, replace_in_settings
 from picluster.services.firewall.containers import get_proxy_address, list_private_ports
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")

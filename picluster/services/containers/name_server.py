@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from picluster.core.model.containers import Container
 from picluster.core.model.services import Service
-from picluster.services.containers.places import HOOKS, NAME_SERVER, NAMES, UPSTREAM
+from picluster.runtime.places import HOOKS, NAME_SERVER, NAMES, UPSTREAM
 
 DNSMASQ = "dnsmasq-base"
 HOOK = f"{HOOKS}/names.json"

@@ -20,13 +20,12 @@ from picluster.core.model.containers import (
     UnmanagedMount,
 )
 from picluster.core.model.services import Service
+from picluster.runtime.places import HOOKS, INTERNAL, log_path
 from picluster.services.containers.conflicts import resolve_conflicts
 from picluster.services.containers.docker_defaults import add_docker_defaults
 from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import add_name_server, has_name_server
 from picluster.services.containers.option_names import IMPLIED_ADDRESS, IMPLIED_HOSTS
-from picluster.services.containers.places import HOOKS, INTERNAL
-from picluster.services.logs.places import log_path
 
 PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")

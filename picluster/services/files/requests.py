@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from picluster.core.model.serialization import to_plain
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
-from picluster.services.containers.one_off import OneOff
+from picluster.runtime.rules.one_off import OneOff
 from picluster.services.files.messages import CopyOrder
 
 PROGRAM = ("/opt/picluster/bin/python3", "-I", "-B", "-m", "picluster.services.files.system.container_side")

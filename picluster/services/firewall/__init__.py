@@ -1,1 +1,1 @@
-"""The packet rules of a node, except those of the gate: their file, the rules for containers, and their installation."""
+"""The packet rules of a node, except those of the gate: the rules for containers, their installation and repair."""

@@ -19,8 +19,8 @@ from typing import NamedTuple
 from picluster.core.model.containers import NetworkMode, PortRange
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import RunMode, Service, slice_of
-from picluster.services.containers.places import CONTAINERS
-from picluster.services.firewall.rule_file import GROUP, Table, format_set, list_refusal_rules
+from picluster.runtime.places import CONTAINERS
+from picluster.runtime.rules.rule_file import GROUP, Table, format_set, list_refusal_rules
 from picluster.services.links.machine_ports import WEB_PORTS
 from picluster.services.links.packet_rules import TUNNEL_PORT
 from picluster.services.links.peers import get_links, get_network

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from picluster.core.model.services import Service
-from picluster.services.firewall.rule_file import BRIDGE, DECOY_ADDRESS, Table, pass_forward_filters
+from picluster.runtime.rules.rule_file import BRIDGE, DECOY_ADDRESS, Table, pass_forward_filters
 
 CONTAINERS = Table("inet picluster_containers")
 PRIVATE = Table("ip picluster_private")

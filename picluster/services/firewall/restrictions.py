@@ -13,6 +13,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import PortRange
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.services import RunMode, Service, slice_of
+from picluster.runtime.rules.rule_file import ADDRESS, ALWAYS, GROUP, Table, format_set, list_refusal_rules
 from picluster.services.firewall.address_owners import (
     Ports,
     find_exclusive_ports,
@@ -23,7 +24,6 @@ from picluster.services.firewall.address_owners import (
     list_declared_ports,
     list_node_ports,
 )
-from picluster.services.firewall.rule_file import ADDRESS, ALWAYS, GROUP, Table, format_set, list_refusal_rules
 from picluster.services.links.peers import find_network_owner
 from picluster.services.old_addresses.packet_rules import PRIVATE_NETWORKS
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from picluster.core.model.services import Service
 from picluster.provision.node_context import SourceFile
-from picluster.services.firewall.rule_file import restore_file
+from picluster.runtime.rules.rule_file import restore_file
 
 LOADS_RULES = re.compile(rb"^ExecStartPre=[-+!]*\S*\bnft -f (/[\w./-]+)\s*$", re.MULTILINE)
 

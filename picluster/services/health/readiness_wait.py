@@ -24,8 +24,8 @@ from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.runtime.places import LOGS
 from picluster.services.health.known_checks import advise_on_setup
-from picluster.services.logs.places import LOGS
 from picluster.services.logs.program_log import SEARCHED_LINES, extract_program_lines
 from picluster.services.logs.remote.reader import Query
 from picluster.services.logs.requests import format_reader_command

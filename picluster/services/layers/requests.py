@@ -10,7 +10,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
 from picluster.provision.nodes.shell import Answer
-from picluster.services.layers.places import BY_OWNER, FRESH_REQUESTS
+from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
 from picluster.services.updates.node_paths import RECORDS
 
 LARGE_BYTES = 100_000_000

@@ -8,8 +8,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
+from picluster.runtime.places import GATEWAY
 from picluster.services.containers.name_server import has_name_server
-from picluster.services.containers.places import GATEWAY
 from picluster.services.links.machine_ports import GATEWAY_NAME, LOOPBACK_NAMES, list_gateway_ports, list_localhost_ports
 from picluster.services.links.name_servers import may_span_move
 from picluster.services.links.peers import (

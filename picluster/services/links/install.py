@@ -17,8 +17,8 @@ from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect
+from picluster.runtime.places import GATEWAY, LINKS
 from picluster.services.containers.name_server import HOST, has_name_server
-from picluster.services.containers.places import GATEWAY, LINKS
 from picluster.services.links.machine_ports import GATEWAY_NAME
 from picluster.services.links.packet_rules import list_service_rules, select_redirected_ports
 from picluster.services.links.peers import (

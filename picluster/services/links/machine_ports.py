@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_first_few
-from picluster.services.containers.places import GATEWAY
+from picluster.runtime.places import GATEWAY
 from picluster.services.links.peers import (
     MovedPort,
     find_held_address,

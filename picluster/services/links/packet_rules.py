@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.runtime.places import GATEWAY
+from picluster.runtime.rules.rule_file import SOURCE, Table
 from picluster.services.containers.name_server import has_name_server
-from picluster.services.containers.places import GATEWAY
-from picluster.services.firewall.rule_file import SOURCE, Table
 from picluster.services.links.machine_ports import LOOPBACK, list_gateway_ports, list_localhost_ports, needs_translation
 from picluster.services.links.name_servers import may_span_move
 from picluster.services.links.peers import (

@@ -8,8 +8,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Host, Links, Network, PortRange
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
+from picluster.runtime.places import GATEWAY
 from picluster.services.containers.name_server import has_name_server
-from picluster.services.containers.places import GATEWAY
 
 DOCKER_GATEWAY = "172.17.0.1"
 """The machine, as the containers in Docker's default network see it."""

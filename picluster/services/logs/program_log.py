@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from picluster.runtime.layer_places import REMOVAL
 from picluster.services.containers.image import advise_on_page_size
-from picluster.services.layers.places import REMOVAL
 from picluster.services.logs.remote.reader import NOISE
 
 SEARCHED_LINES = 10_000

@@ -17,7 +17,7 @@ from ipaddress import IPv4Network, collapse_addresses
 
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.errors import ProvisionError
-from picluster.services.firewall.rule_file import ALWAYS, Table, reserve_ports
+from picluster.runtime.rules.rule_file import ALWAYS, Table, reserve_ports
 from picluster.services.old_addresses.ports import (
     MOST_ADDRESSES,
     PassedPorts,

@@ -14,15 +14,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.frozen import frozen_dataclass
-from picluster.provision.remote.card.containers import CRUN, StoredContainer, find_first_process, list_containers
+from picluster.provision.remote.card.containers import CRUN, StoredContainer
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import Node
+from picluster.runtime.system.running_containers import NOT_STARTED, find_running_container, refuse_paused_service
 from picluster.services.system.container_process import ContainerCommand, build_process
 
-NOT_STARTED = 125
-"""The exit code of `docker exec` for its own errors."""
 JOIN_AND_RUN = f'until [ "$1" = -- ]; do echo $$ >"$1" || exit {NOT_STARTED}; shift; done; shift; exec "$@"'
 
 
@@ -70,22 +67,12 @@ class ContainerEntry:
 
 
 def enter_container(service: str) -> ContainerEntry:
-    """Return the way into the service's container on this node. Raises Failure if that does not run or is paused.
-
-    A rehearsal's copy has another name, and so is never found.
-    """
+    """Return the way into the service's container on this node. Raises Failure if that does not run or is paused."""
     refuse_paused_service(service)
-    node = Node()
-    for container in list_containers(node):
-        if container.name == service and (pid := find_first_process(node, container)):
-            return ContainerEntry(container, pid, tuple(_list_group_files(pid)))
-    raise Failure(f"the container {service} is not running here. See picluster ps")
-
-
-def refuse_paused_service(service: str) -> None:
-    """Raise Failure if the service is paused on this node, since another one may be running it by now."""
-    if ServiceProcesses().is_frozen(service):
-        raise Failure(f"{service} is paused on this node because its lease is late. See picluster ps")
+    if (running := find_running_container(service)) is None:
+        raise Failure(f"the container {service} is not running here. See picluster ps")
+    container, pid = running
+    return ContainerEntry(container, pid, tuple(_list_group_files(pid)))
 
 
 def _list_group_files(pid: int) -> Iterator[str]:

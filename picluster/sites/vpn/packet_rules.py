@@ -11,7 +11,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.model.text_encoding import decode
 from picluster.provision.node_context import SourceFile
-from picluster.services.firewall.rule_file import Table, pass_forward_filters
+from picluster.runtime.rules.rule_file import Table, pass_forward_filters
 from picluster.sites.vpn.service import INTERFACE, RULES, TEMPLATE, find_vpn_service
 
 VPN = Table("ip picluster_vpn")

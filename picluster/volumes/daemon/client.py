@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import sys
 
-from picluster.volumes.system.opening_note import note_answer, note_request
+from picluster.runtime.system.opening_note import note_answer, note_request
 from picluster.volumes.system.replicator_request import send_request
 
 PEER_IS_OUT = 7

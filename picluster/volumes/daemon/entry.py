@@ -19,7 +19,7 @@ from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.containers import Volume, copies_note_name, derive_mirror_number
 from picluster.core.model.events import LAST_SECONDS
 from picluster.core.model.executor_messages import SendData
-from picluster.core.model.volume_notes import closing_note_name, opening_note_name
+from picluster.core.model.volume_notes import SOCKET, closing_note_name, opening_note_name
 from picluster.core.portable.clock import reload_time_zone
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.requests import Answer, Request
@@ -29,6 +29,7 @@ from picluster.core.system.daemon import Daemon, Job, log
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
 from picluster.provision.remote.edits.copies import list_applied
+from picluster.runtime.system.service_leases import is_unbroken, lease_end_ns, may_pause
 from picluster.volumes import requests
 from picluster.volumes.daemon.agent_reports import AgentReports
 from picluster.volumes.daemon.daemon import POLL_INTERVAL_S, Replicator
@@ -55,9 +56,7 @@ from picluster.volumes.system.mount_checks import check_place
 from picluster.volumes.system.owners import read_local_accounts, remap_owners
 from picluster.volumes.system.record_file import RecordFile
 from picluster.volumes.system.replication_channel import ANSWER_S, TRANSFER_S, ReplicationServer, call, find_source_address
-from picluster.volumes.system.replicator_request import SOCKET
 from picluster.volumes.system.replicator_socket import RUN_DIR, read_note, write_note
-from picluster.volumes.system.service_leases import is_unbroken, lease_end_ns, may_pause
 from picluster.volumes.system.start_lists import StartListFiles
 from picluster.volumes.system.storage_probe import StorageProbe
 from picluster.volumes.system.write_guard import WriteGuard

@@ -5,6 +5,7 @@ It imports almost nothing, since a takeover waits for programs that begin with i
 
 from __future__ import annotations
 
+from picluster.core.model.volume_notes import RESTARTING_S, SOCKET, STARTING_S
 from picluster.core.system.request_client import RequestClient
 
 TYPE_CHECKING = False
@@ -14,11 +15,6 @@ if TYPE_CHECKING:
 
 
 RUN_PLACE = "/run/picluster-volumes"
-SOCKET = "replicator.sock"
-STARTING_S = 20.0
-"""How long a request waits for the replicator, since at boot a service may start before it."""
-RESTARTING_S = 5.0
-"""When a service ends, the replicator may be restarting, or have left with its last volume."""
 
 
 def send_request(

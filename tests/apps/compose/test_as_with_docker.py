@@ -11,11 +11,11 @@ from picluster.apps.compose.differences import Difference
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.survival import describe_survival_of_all
+from picluster.runtime.places import NAMES
 from picluster.services.containers.image_facts import add_image_facts
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.json_form import export_container
 from picluster.services.containers.name_server import add_name_server
-from picluster.services.containers.places import NAMES
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
 from tests.docker_judge import docker, expected, story

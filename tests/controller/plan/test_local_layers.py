@@ -10,8 +10,8 @@ from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.core.unit_steps import SCRIPT
 from picluster.provision.facts import AgentFact, Facts
 from picluster.provision.nodes.pool import NodePool
+from picluster.runtime.layer_places import SET_ASIDE
 from picluster.services.containers.install import unit_path
-from picluster.services.layers.places import SET_ASIDE
 from tests.controller.plan.test_up import Stage, pytestmark  # noqa: F401
 from tests.services.layers.test_placement import APP, read
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from picluster.services.logs.places import LOGS
+from picluster.runtime.places import LOGS
 from picluster.services.logs.remote.reader import LogFile
 from tests.docker_judge import docker, images, story
 from tests.docker_judge.expected import expected

@@ -8,7 +8,7 @@ import time
 from contextlib import ExitStack
 
 from picluster.lab.booted.hardware import Hardware
-from picluster.services.logs.places import log_path
+from picluster.runtime.places import log_path
 from tests.household.phone import COMPUTER
 from tests.machines.reports import ON_NODE
 from tests.machines.support.fresh import fresh, new, put_cards_in

@@ -7,7 +7,7 @@ import pytest
 
 from picluster.core.model.containers import service_of_unit
 from picluster.lab.booted.hardware import Hardware
-from picluster.services.logs.places import log_path
+from picluster.runtime.places import log_path
 from tests.household import images
 from tests.machines.cluster.reports import ask_json, find_successor
 from tests.machines.support.copies import run_in_newest_copy

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from picluster.core.model.containers import Container
+from picluster.runtime.places import HOOKS
 from picluster.services.containers.name_server import add_name_server
 from picluster.services.containers.option_reader import read_options
-from picluster.services.containers.places import HOOKS
 from picluster.services.containers.podman_command import format_podman_options
 from picluster.services.install.runtime import format_network_hook
 from tests.podman import own_podman, settings_of, unit_of

@@ -18,7 +18,7 @@ from picluster.core.model.services import slice_of
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.inventory.files import read_inventory
-from picluster.services.firewall.rule_file import NODE_ADDRESSES
+from picluster.runtime.rules.rule_file import NODE_ADDRESSES
 from tests.machines.addresses.router import PLAIN_SWITCH
 from tests.support.step_script import StepScript
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from picluster.runtime.rules.rule_selection import Circumstances, have_settings_changed, list_removals, select_commands
 from picluster.services.firewall.lost_rules import confine_flush, lacks_table, needs_reload, parse_containers
-from picluster.services.firewall.selection import Circumstances, have_settings_changed, list_removals, select_commands
 
 PLAIN = Circumstances(marks=[], sources={}, interfaces=[], is_cut_off=False)
 INTERFACES = ["br-0123456789ab", "br-0123456789abc", "br-guests", 'br-a"b', "br-", "eth0"]

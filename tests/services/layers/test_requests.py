@@ -7,7 +7,8 @@ import pytest
 from picluster.errors import ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.calls import send
-from picluster.services.layers.places import BY_OWNER, FRESH_REQUESTS, STORED_TARGET
+from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
+from picluster.services.layers.places import STORED_TARGET
 from picluster.services.layers.requests import LayerSize, MeasureLayer, RequestFreshLayer, WithdrawFreshLayer
 from picluster.services.updates.node_paths import RECORDS
 from tests.controller.shells import ChildShell

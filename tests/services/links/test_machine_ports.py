@@ -10,7 +10,7 @@ import pytest
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.services.firewall.selection import Circumstances, select_commands
+from picluster.runtime.rules.rule_selection import Circumstances, select_commands
 from picluster.services.links.calls import form_groups
 from picluster.services.links.install import format_links
 from picluster.services.links.machine_ports import list_gateway_ports, list_localhost_ports

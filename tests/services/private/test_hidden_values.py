@@ -19,9 +19,9 @@ from picluster.provision.secrets import open_secrets
 from picluster.provision.steps import Stamp, Write
 from picluster.provision.versions import stamp_name
 from picluster.runtime.system.private_values import reveal_settings
+from picluster.runtime.unit_settings import SETTING, format_settings_lines, replace_in_settings
 from picluster.services.containers.install import unit_path
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory, values_path
-from picluster.services.containers.unit_settings import SETTING, format_settings_lines, replace_in_settings
 from picluster.services.layers.update_notices import list_recreated_services
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
 from picluster.services.updates.items import FileItem

@@ -1,6 +1,6 @@
 """The request `fresh_layer`: measures a container's layer, asks the runtime for a fresh one, or withdraws that request.
 
-`picluster.services.layers.places` describes where layers and requests are.
+`picluster.runtime.layer_places` describes where layers and requests are.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Lists the layers that no container uses, and prepares their files for `services kept --restore`.
 
-`picluster.services.layers.places` describes where layers are. A request's `layers` has, for each container, the paths at
+`picluster.runtime.layer_places` describes where layers are. A request's `layers` has, for each container, the paths at
 which it has its layer and its mounts, each with the folder in the layer's volume, or with None if that is elsewhere.
 """
 

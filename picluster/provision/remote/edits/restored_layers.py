@@ -1,7 +1,7 @@
 """Fits the layers in a volume whose data was replaced to the containers that are installed now.
 
 Otherwise the next start would take a layer with other settings for that of an earlier version, and the next update would
-delete it. `picluster.services.layers.places` describes the files.
+delete it. `picluster.runtime.layer_places` describes the files.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The writable layer of a container. `picluster.services.layers.places` describes its files."""
+"""The writable layer of a container. `picluster.runtime.layer_places` describes its files."""

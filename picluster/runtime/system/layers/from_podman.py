@@ -8,6 +8,7 @@ from pathlib import Path
 
 from picluster.core.portable.processes import run
 from picluster.core.system.network.namespaces import CLONE_NEWNS, MS_PRIVATE, MS_REC, call_libc
+from picluster.runtime.layer_places import MARK, SET_ASIDE
 from picluster.runtime.rules.layer_choice import ANY_SETTINGS, CURRENT, LayerKey
 from picluster.runtime.system.card import STORE, STORED_LAYERS
 from picluster.runtime.system.layers.selection import MANAGED, read_architecture
@@ -15,14 +16,12 @@ from picluster.runtime.system.layers.store import begin_layer
 from picluster.runtime.system.mounts.folders import open_folder
 from picluster.runtime.system.mounts.kernel import detach
 from picluster.runtime.system.notes import complain, read_text, remove_file
-from picluster.services.layers.places import MARK, SET_ASIDE
-from picluster.services.updates.node_paths import lasting_hook_path
 
 LAYER_DETAILS = "{{.Image}} {{.GraphDriver.Data.UpperDir}}"
 
 
 def is_app(name: str) -> bool:
-    return os.path.exists(lasting_hook_path(f"container-{name}.service"))
+    return os.path.exists(f"/etc/systemd/system/container-{name}.service.d/picluster.updates.conf")
 
 
 def has_podman_layer(name: str) -> bool:

@@ -8,13 +8,13 @@ from __future__ import annotations
 import os
 import stat
 
+from picluster.runtime.layer_places import REMOVAL
+from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.rules.leftovers import MOST_BYTES, is_process_number, may_name_process
 from picluster.runtime.system.mounts.folders import find_folder
 from picluster.runtime.system.notes import say
 from picluster.runtime.system.programs import report_failure
-from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import REMOVAL
 
 
 def remove_leftovers(name: str, layers: str, cause: str = "has exited before it answered") -> None:

@@ -6,11 +6,11 @@ import hashlib
 import json
 import os
 
+from picluster.runtime.layer_places import REASON, REPLACES
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.mounts.folders import read_link
 from picluster.runtime.system.notes import complain, note_path, remove_file, write_text
 from picluster.runtime.system.programs import report_failure
-from picluster.services.layers.places import REASON, REPLACES
 
 SUSPECTED = "layer-suspected"
 NOT_KEPT = "layer-not-kept"

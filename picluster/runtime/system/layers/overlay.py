@@ -12,6 +12,8 @@ import stat
 from contextlib import chdir
 
 from picluster.core.system.network.namespaces import MS_NODEV
+from picluster.runtime.layer_places import DISPOSABLE
+from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.layers.selection import PIN
 from picluster.runtime.system.mounts.databases import RENEWED
@@ -19,8 +21,6 @@ from picluster.runtime.system.mounts.folders import Folder, find_folder
 from picluster.runtime.system.mounts.kernel import bind, mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import read_text
-from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import DISPOSABLE
 
 MERGED = "merged"
 OPTIONS = "upperdir=files,workdir=work,index=off,metacopy=off,redirect_dir=off,xino=off"

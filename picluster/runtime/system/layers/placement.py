@@ -9,6 +9,8 @@ import sys
 from pathlib import Path
 
 from picluster.core.system.network.namespaces import call_libc
+from picluster.runtime.layer_places import ON_CARD, SET_ASIDE
+from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.layers.faults import try_mount
 from picluster.runtime.system.layers.renames import follow_rename
@@ -18,8 +20,6 @@ from picluster.runtime.system.mounts.folders import open_folder, read_link, remo
 from picluster.runtime.system.mounts.kernel import bind, forbid_links
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import remove_file, say
-from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import ON_CARD, SET_ASIDE
 
 EXT4 = 0xEF53
 BTRFS = 0x9123_683E

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from picluster.core.portable.atomic import replace_link
 from picluster.core.portable.processes import run
+from picluster.runtime.layer_places import FRESH_REQUESTS, ON_CARD, SET_ASIDE
 from picluster.runtime.rules.layer_choice import (
     ANY_SETTINGS,
     CURRENT,
@@ -25,7 +26,6 @@ from picluster.runtime.system.mounts.folders import open_folder, read_link, remo
 from picluster.runtime.system.mounts.kernel import forbid_links
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import remove_file, say
-from picluster.services.layers.places import FRESH_REQUESTS, ON_CARD, SET_ASIDE
 
 MANAGED = "managed"
 PIN = "layers"

@@ -7,11 +7,11 @@ import time
 from collections.abc import Sequence
 from itertools import count
 
+from picluster.runtime.layer_places import ASIDE_PREFIX, ASIDE_TIME, IN_USE, ON_CARD, SET_ASIDE, TRIAL
+from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.mounts.folders import find_folder, open_folder, read_link, remove_tree
 from picluster.runtime.system.notes import remove_file, say
-from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import ASIDE_PREFIX, ASIDE_TIME, IN_USE, ON_CARD, SET_ASIDE, TRIAL
 
 
 def locate_layers(name: str, preparations: Sequence[Sequence[str]]) -> str:

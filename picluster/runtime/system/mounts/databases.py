@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from picluster.core.portable.atomic import replace_link
 from picluster.core.portable.processes import run
+from picluster.runtime.places import INSIDE
 from picluster.runtime.system.mounts.first_files import NewContainer, bring_from_layer, stage_image_files
 from picluster.runtime.system.mounts.folders import (
     find_folder,
@@ -15,7 +16,6 @@ from picluster.runtime.system.mounts.folders import (
     remove_tree,
     split_path,
 )
-from picluster.services.containers.places import INSIDE
 
 COMMIT_LOG_MARK = b"\xfe\x23\x05\x74"
 LARGEST_PAGE_BYTES = 16_384

@@ -9,12 +9,12 @@ from contextlib import chdir, suppress
 from typing import NamedTuple
 
 from picluster.core.portable.processes import run
+from picluster.runtime.layer_places import SET_ASIDE
+from picluster.runtime.places import INSIDE
 from picluster.runtime.system.mounts.folders import Folder, find_folder, open_folder, remove_tree, split_path
 from picluster.runtime.system.mounts.kernel import mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import say, write_text
-from picluster.services.containers.places import INSIDE
-from picluster.services.layers.places import SET_ASIDE
 
 EMPTY_FOLDERS = "/var/lib/picluster/empty-folders"
 """Notes on the paths at which an image has nothing to give, since finding that out takes as long as a start."""

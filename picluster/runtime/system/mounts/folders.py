@@ -14,7 +14,7 @@ from typing import Self
 
 from picluster.core.portable.processes import run
 from picluster.core.system.network.namespaces import call_libc
-from picluster.services.containers.places import INSIDE
+from picluster.runtime.places import INSIDE
 
 FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY
 NO_SUCH_THING = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL, errno.EEXIST)

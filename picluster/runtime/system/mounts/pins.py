@@ -7,9 +7,9 @@ import stat
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from picluster.runtime.places import INSIDE, PINS
 from picluster.runtime.system.mounts.folders import Folder, open_folder, split_path
 from picluster.runtime.system.mounts.kernel import bind, detach, forbid_links
-from picluster.services.containers.places import INSIDE, PINS
 
 
 class Pins:

@@ -21,9 +21,9 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 
+from picluster.runtime.places import READ_ONLY_SEED
 from picluster.runtime.system.mounts.folders import open_folder
 from picluster.runtime.system.mounts.seed_marks import MARK, read_archive, read_seed_mark
-from picluster.services.containers.places import READ_ONLY_SEED
 
 OWNER_OF_COPY = "user.picluster.owner-of-copy"
 # These two folders are at the top of the volume.

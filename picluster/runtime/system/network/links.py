@@ -11,14 +11,13 @@ from pathlib import Path
 
 from picluster.core.portable.processes import run
 from picluster.core.system.network.namespaces import NetworkNamespace
-from picluster.runtime.places import LINKS_STATE
+from picluster.runtime.places import LINKS, LINKS_STATE
 from picluster.runtime.rules.links import ServiceLinks, format_hosts, list_link_rules, parse_links, plan_tunnel
+from picluster.runtime.system.firewall.loader import load_rules
 from picluster.runtime.system.mounts.kernel import bind, detach
 from picluster.runtime.system.network.inside import enter_network, find_own_address
 from picluster.runtime.system.notes import complain, read_text, remove_file, write_text
 from picluster.runtime.system.programs import log_with_tag, read_command_line, succeeds
-from picluster.services.containers.places import LINKS
-from picluster.services.firewall.system.loader import load_rules
 
 
 @contextmanager

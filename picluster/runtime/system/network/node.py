@@ -13,10 +13,10 @@ from pathlib import Path
 from picluster.core.portable.processes import run
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.netlink import Netlink, encode_nested, parse_attributes
+from picluster.runtime.places import GATEWAY
 from picluster.runtime.rules.ports import UdpPorts
 from picluster.runtime.system.notes import read_text, say
 from picluster.runtime.system.programs import report_failure
-from picluster.services.containers.places import GATEWAY
 
 PORT_WAIT_S = 120
 # linux/netfilter/nfnetlink_conntrack.h, nf_conntrack_common.h

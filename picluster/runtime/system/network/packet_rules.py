@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from picluster.core.portable.processes import run_interactively
 from picluster.runtime.rules.ports import format_private_port_rules
+from picluster.runtime.system.firewall.loader import STATE, load_rules
 from picluster.runtime.system.notes import read_text, remove_file, write_text
-from picluster.services.firewall.system.loader import STATE, load_rules
 
 FIREWALL = "/usr/local/libexec/picluster-firewall"
 

@@ -17,8 +17,8 @@ from picluster.provision.remote.card.spare_file import fill_spare_file
 from picluster.provision.remote.card.usage import find_largest_consumers, is_low_on_space
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.runtime.layer_places import MARK, SET_ASIDE
 from picluster.services.card.places import USAGE
-from picluster.services.layers.places import MARK, SET_ASIDE
 
 COUNTING_S = 45.0
 UPLOAD_S = 86_400

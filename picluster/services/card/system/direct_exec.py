@@ -12,7 +12,8 @@ from picluster.core.console.options import Options, flag, option, repeated
 from picluster.core.console.parser import parse_options
 from picluster.core.portable.processes import replace_process
 from picluster.provision.remote.failure import Failure
-from picluster.services.system.container_entry import NOT_STARTED, ContainerEntry, enter_container
+from picluster.runtime.system.running_containers import NOT_STARTED
+from picluster.services.system.container_entry import ContainerEntry, enter_container
 from picluster.services.system.container_process import ContainerCommand
 
 NOT_EXECUTABLE = 126

@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 
 from picluster.core.portable.processes import run, try_program
-from picluster.services.firewall.rule_file import DECOY_ADDRESS
-from picluster.services.firewall.system.files import write_text
+from picluster.runtime.rules.rule_file import DECOY_ADDRESS
+from picluster.runtime.system.firewall.files import write_text
 
 NAMESPACE = "picluster-decoy"
 INTERFACE = Path("/sys/class/net/podman-decoy")

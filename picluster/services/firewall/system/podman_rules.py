@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 
 from picluster.core.portable.processes import run_interactively, try_program
+from picluster.runtime.system.firewall.files import read_note, write_text
+from picluster.runtime.system.firewall.loader import STATE
 from picluster.services.firewall.lost_rules import (
     CONTAINER_FORMAT,
     FAILED,
@@ -16,8 +18,6 @@ from picluster.services.firewall.lost_rules import (
     needs_reload,
     parse_containers,
 )
-from picluster.services.firewall.system.files import read_note, write_text
-from picluster.services.firewall.system.loader import STATE
 
 CONTAINER_MARK = Path("/run/picluster-container")
 STEP = "/usr/local/libexec/picluster-step"

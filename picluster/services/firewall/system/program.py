@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sys
 
-from picluster.services.firewall.system.loader import load_rules
+from picluster.runtime.system.firewall.loader import load_rules
 
 
 def main(arguments: list[str]) -> int:

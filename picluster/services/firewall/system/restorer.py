@@ -8,13 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.portable.processes import run, try_program
+from picluster.runtime.rules.rule_file import RULES
+from picluster.runtime.rules.rule_selection import list_settings
+from picluster.runtime.system.firewall.control_groups import list_missing_slices
+from picluster.runtime.system.firewall.files import read_note, write_text
+from picluster.runtime.system.firewall.loader import MARKS, STATE, hold_lock, load_rules, make_state_folder, update_rules
 from picluster.services.firewall.lost_rules import confine_flush, lacks_table
-from picluster.services.firewall.rule_file import RULES
-from picluster.services.firewall.selection import list_settings
-from picluster.services.firewall.system.control_groups import list_missing_slices
 from picluster.services.firewall.system.decoy import make_decoy, remove_decoy
-from picluster.services.firewall.system.files import read_note, write_text
-from picluster.services.firewall.system.loader import MARKS, STATE, hold_lock, load_rules, make_state_folder, update_rules
 from picluster.services.firewall.system.podman_rules import restore_podman_rules
 
 REQUEST = "/run/picluster/mend-firewall"

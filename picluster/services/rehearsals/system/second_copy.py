@@ -21,9 +21,9 @@ from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
 from picluster.core.unit_steps import RUNTIME
 from picluster.errors import BackupError, CopyTooLargeError
+from picluster.runtime.places import INSIDE
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import UnitFile, build_unit
-from picluster.services.containers.places import INSIDE
 from picluster.services.links.peers import list_linked_hosts
 from picluster.services.logs.program_log import COPY_LOGS
 from picluster.services.rehearsals.copy_settings import copy_service, list_node_mounts, list_rehearsal_gaps

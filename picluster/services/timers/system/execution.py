@@ -16,7 +16,7 @@ from picluster.core.portable.processes import Process, start, wait_for_exit
 from picluster.core.timed_commands import RunEnding, TimedCommand
 from picluster.provision.remote.card.containers import find_first_process
 from picluster.provision.remote.node import Node
-from picluster.services.logs.places import log_path
+from picluster.runtime.places import log_path
 from picluster.services.logs.remote.reader import TIMER_STREAM
 from picluster.services.system.container_entry import enter_container
 from picluster.services.system.container_process import ContainerCommand

@@ -2,8 +2,8 @@
 
 from picluster.core.model.volume_notes import opening_note_name
 from picluster.core.system.clock import BootClock
+from picluster.runtime.system.opening_note import note_answer, note_request
 from picluster.services.rules.start_blockers import Obstacles
-from picluster.volumes.system.opening_note import note_answer, note_request
 from picluster.volumes.system.replicator_socket import read_note
 
 

@@ -8,8 +8,8 @@ import sys
 from collections.abc import Collection, Sequence
 
 from picluster.core.portable.processes import ProgramResult, run, try_program
-from picluster.services.firewall.selection import list_removals
-from picluster.services.firewall.system.files import read_text, write_text
+from picluster.runtime.rules.rule_selection import list_removals
+from picluster.runtime.system.firewall.files import read_text, write_text
 
 RESERVED = "/proc/sys/net/ipv4/ip_local_reserved_ports"
 NEEDS_GROUPS = r"socket cgroupv2| picluster_owners arriving .* goto refuse$"

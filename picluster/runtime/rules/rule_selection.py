@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from picluster.services.firewall.rule_file import ADDRESS, BRIDGE, GROUP, SOURCE
+from picluster.runtime.rules.rule_file import ADDRESS, BRIDGE, GROUP, SOURCE
 
 HERE = ("unproved-here", "here")
 AWAY = ("awaited", "leaving", "unproved-there", "given-away")

@@ -22,7 +22,7 @@ def note_request(volume: str, place: str = NOTES_DIR) -> None:
     """
     path = _build_note_path(volume, place)
     with suppress(OSError):
-        if not os.path.exists(path):  # noqa: PTH110  pathlib takes long to import
+        if not os.path.exists(path):
             _write_note(path, format_opening_note(_now_ns()))
 
 
@@ -36,7 +36,7 @@ def note_answer(volume: str, refusal: str, place: str = NOTES_DIR) -> None:
         if refusal:
             _write_note(path, format_opening_note(_now_ns(), refusal, refused=True))
         else:
-            os.unlink(path)  # noqa: PTH108  as above
+            os.unlink(path)
 
 
 def _build_note_path(volume: str, directory: str) -> str:

@@ -10,7 +10,7 @@ import os
 from collections.abc import Iterable
 from contextlib import suppress
 
-from picluster.services.firewall.system.files import list_folder, read_note
+from picluster.runtime.system.firewall.files import list_folder, read_note
 
 ROOT = "/sys/fs/cgroup"
 """The paths in nft's rules start here."""

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Sequence
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import container_unit_name
 from picluster.core.model.serialization import to_plain
-from picluster.services.containers.places import HOOKS, PINS
-from picluster.services.containers.unit_settings import SETTING, UnitSettings, parse_settings
+from picluster.runtime.places import HOOKS, PINS
+from picluster.runtime.unit_settings import SETTING, UnitSettings, parse_settings
 
 PROGRAM = ("/opt/picluster/bin/python3", "-I", "-B", "-m", "picluster.runtime.system.one_off")
 LABEL = "picluster.one-off"

@@ -1,4 +1,4 @@
-"""The file with a node's packet rules, which `picluster.services.firewall.system.loader` loads.
+"""The file with a node's packet rules, which `picluster.runtime.system.firewall.loader` loads.
 
 Each line has a condition, its subject or a hyphen, and a command of nft:
 

@@ -7,10 +7,10 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from picluster.services.firewall.rule_file import NODE_ADDRESSES, RULES
-from picluster.services.firewall.selection import Circumstances, have_settings_changed, list_settings, select_commands
-from picluster.services.firewall.system.control_groups import find_slices
-from picluster.services.firewall.system.files import list_folder, read_note, read_text, write_text
+from picluster.runtime.rules.rule_file import NODE_ADDRESSES, RULES
+from picluster.runtime.rules.rule_selection import Circumstances, have_settings_changed, list_settings, select_commands
+from picluster.runtime.system.firewall.control_groups import find_slices
+from picluster.runtime.system.firewall.files import list_folder, read_note, read_text, write_text
 
 STATE = "/run/picluster-firewall"
 """It has the `loaded` commands, and for a container the rules for its private `ports.NAME` and the result of a
@@ -87,7 +87,7 @@ def _list_wanted_commands() -> list[str]:
 
 def _apply(loaded: list[str], wanted: list[str], *, is_forced: bool) -> None:
     # Most loads start no program, and need not wait for this import.
-    from picluster.services.firewall.system.kernel_rules import pass_forward_filters, replace_rules, reserve_ports  # noqa: PLC0415
+    from picluster.runtime.system.firewall.kernel_rules import pass_forward_filters, replace_rules, reserve_ports  # noqa: PLC0415
 
     replace_rules(wanted, _list_former_links())
     if is_forced or have_settings_changed(loaded, wanted):
