@@ -12,7 +12,7 @@ import pytest
 import picluster
 from picluster.core.conditions.reasons import SENTENCES
 from picluster.core.conditions.sites import EVERY_SITE
-from picluster.services.layers.places import REMOVAL
+from picluster.runtime.layer_places import REMOVAL
 from picluster.services.rehearsals.records import SETUP_ERROR_CAUSE
 
 ROOT = Path(picluster.__file__).parent

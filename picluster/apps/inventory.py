@@ -38,7 +38,7 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
         return inventory
     from picluster.apps.compose.inventory_text import format_app_sections  # noqa: PLC0415  as above
     from picluster.apps.needs import list_app_needs  # noqa: PLC0415  as above
-    from picluster.services.containers.places import GATEWAY  # noqa: PLC0415  as above
+    from picluster.runtime.places import GATEWAY  # noqa: PLC0415  as above
     from picluster.services.links.calls import list_links  # noqa: PLC0415  as above
     from picluster.services.links.machine_ports import LOOPBACK_NAMES  # noqa: PLC0415  as above
     from picluster.services.links.peers import get_network  # noqa: PLC0415  as above

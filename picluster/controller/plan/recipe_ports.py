@@ -13,9 +13,9 @@ from picluster.core.model.inventory import Inventory, IPAddress, Node, Role
 from picluster.core.model.services import RunMode, Service, slice_of
 from picluster.errors import PiclusterError
 from picluster.monitoring.web.settings import Http
+from picluster.runtime.rules.rule_file import GROUP, Table, format_set, list_refusal_rules
 from picluster.services.firewall.address_owners import format_destination
 from picluster.services.firewall.restrictions import FAMILIES
-from picluster.services.firewall.rule_file import GROUP, Table, format_set, list_refusal_rules
 from picluster.sites.settings import Site, Sites
 from picluster.sites.vpn.service import INTERFACE, find_vpn_service
 

@@ -31,6 +31,7 @@ from picluster.core.model.containers import (
     UnmanagedMount,
 )
 from picluster.core.unit_steps import SECRET_WORD
+from picluster.runtime.places import INTERNAL
 from picluster.services.containers import limits
 from picluster.services.containers.option_names import (
     ALIASES,
@@ -40,7 +41,6 @@ from picluster.services.containers.option_names import (
     LINKS,
     SWITCHES,
 )
-from picluster.services.containers.places import INTERNAL
 
 PORTS = re.compile(
     r"(?:(?:(?:\[(?P<ipv6>[0-9a-fA-F.]*:[0-9a-fA-F:.]*)\]|(?P<ipv4>[0-9.]+)):)?(?P<outer>[0-9-]*):)?"

@@ -15,7 +15,7 @@ from picluster.provision.resources import AbsentFile, Resource, TextFile
 from picluster.provision.restarts import Effect, RetiredUnit, Service
 from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.steps import Run
-from picluster.services.firewall.rule_file import RULES
+from picluster.runtime.rules.rule_file import RULES
 from picluster.services.links.install import LinkFile
 
 PACKAGE = "nftables"

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from picluster.core.model.services import Service
 from picluster.inventory.apps import list_disposable_paths
 from picluster.provision.node_context import NodeContext
+from picluster.runtime.layer_places import DISPOSABLE
 from picluster.services.install.node_services import PART
 from picluster.services.install.service_resources import ServiceFile
-from picluster.services.layers.places import DISPOSABLE
 
 
 def list_disposable_files(context: NodeContext, service: Service) -> Iterator[ServiceFile]:

@@ -11,9 +11,9 @@ from picluster.inventory.apps import apps_of
 from picluster.provision import restarts
 from picluster.provision.node_context import NodeContext, list_planned_services
 from picluster.provision.resources import Directory, Resource, TextFile
+from picluster.runtime.places import ALLOWANCES, LOGS
 from picluster.services.install.node_services import PART
 from picluster.services.install.service_resources import ServiceFile
-from picluster.services.logs.places import ALLOWANCES, LOGS
 
 UNIT = "picluster-logs.service"
 TIMER = "picluster-logs.timer"

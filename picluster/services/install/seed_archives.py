@@ -14,7 +14,7 @@ from pathlib import Path
 from picluster.core.measures import MEGABYTE
 from picluster.core.portable.node_files import is_executable
 from picluster.errors import PiclusterError
-from picluster.services.containers.places import READ_ONLY_SEED
+from picluster.runtime.places import READ_ONLY_SEED
 
 # A folder above these limits is taken for data. Each version of an app has its seeds, also in the record of its update.
 MOST_FILES = 2_000

@@ -1,57 +1,7 @@
-"""Where layers are, and how the inventory of a node names them.
-
-    VOLUME/_layers/SERVICE/
-        current/files     the upper directory of an overlay (Documentation/filesystems/overlayfs.rst)
-        current/key       a link whose text is `ARCHITECTURE IMAGE-ID SETTINGS`; the layer is used only with these
-        old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
-        other-NAME/       a layer of another architecture, or one from Docker for another image
-        aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it
-
-picluster 0.9.0 replaced layers without the owner's asking, and may have left these:
-
-        current/replaces  a link to such a layer, whose link `reason` says why. `ps` names it while it exists
-        current/in-use    marks a container that has not ended since that release started it
-        trial/            a fresh layer that was mounted in place of `current`. The next start sets it aside
-        old-trial-TIME/   one on which the container has exited too. Only the owner deletes it
-
-`SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
-"""
+"""How an inventory names layers. `picluster.runtime.layer_places` describes their files."""
 
 LAYER_FOLDERS = "_layers"
 LAYER_VOLUMES = "/var/lib/picluster-layers"
 """The parent of the volumes of apps that mount no folder."""
-REPLACED_PREFIX = "old-"
-ASIDE_PREFIX = "aside-"
-ASIDE_TIME = "%Y-%m-%d-%H%M%S"
-"""In UTC. A number follows if the name is taken."""
-FRESH_REQUESTS = "/run/picluster-fresh"
-"""A file with a container's name makes its next start on this node set the layer aside."""
-BY_OWNER = "owner"
-"""The text of such a file. The runtime of 0.9.0 reads it."""
-REASON = "reason"
-REPLACES = "replaces"
-IN_USE = "in-use"
-TRIAL = "trial"
-REMOVAL = " is removed from its layer"
-"""The end of the line that the runtime logs for each leftover of a dead process."""
 STORED_TARGET = "/.picluster-layer"
 """The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
-DISPOSABLE = "/var/lib/picluster/disposable"
-"""For each container, the directories that are left out of its layer: one pattern on each line."""
-SET_ASIDE = "/var/lib/containers/picluster-layers"
-"""For each container, the layers that only this node has:
-
-    NAME/NUMBER_DATE/    a layer that picluster 0.7.0 has set aside
-    NAME/has-data        0.7.0 has found data in the layer of the present container
-    NAME/current/        its layer while it has a unit of 0.7.0. The first start by a later unit moves it into the volume
-    NAME/aside-TIME/     that layer, if it has not fitted into the volume
-    NAME/on-card         its volume cannot hold a layer, so this folder stands in for `VOLUME/_layers/NAME`
-    NAME/managed         Podman's own layer has none of its files any more
-"""
-MARK = "has-data"
-ON_CARD = "on-card"
-
-
-def is_replaced_by_update(layer: str) -> bool:
-    """Tell by its name whether the next update deletes a layer."""
-    return layer.startswith(REPLACED_PREFIX) and not layer.startswith(REPLACED_PREFIX + TRIAL)

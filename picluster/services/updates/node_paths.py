@@ -1,10 +1,11 @@
 """Where a node has the program, the records and the locks of updates. Each start during an update loads this module."""
 
-PROGRAM = ("/opt/picluster/bin/python3", "-m", "picluster.services.updates.system.program")
-SKIPPED = 1
-FAILED = 255
-"""The exit code by which a start condition fails its unit. Any lower one only skips the start (man 5 systemd.service)."""
-RECORDS = "/var/lib/picluster/updates"
+from picluster.runtime import places
+
+PROGRAM = places.UPDATER
+SKIPPED = places.SKIPPED
+FAILED = places.FAILED
+RECORDS = places.UPDATES
 OPEN = "open.json"
 PREVIOUS = "previous.json"
 RESTORED = "restored-{}.toml"

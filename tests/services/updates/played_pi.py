@@ -24,7 +24,7 @@ from picluster.provision.nodes.requests import Reply
 from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
-from picluster.services.logs.places import log_path
+from picluster.runtime.places import log_path
 from picluster.services.updates.items import FileItem
 from picluster.services.updates.node_paths import PROGRAM, RECORDS, RUN, run_path
 from picluster.services.updates.record import TrialOptions, UpdateRecord, UpdateVolume, offer_stamp_name

@@ -13,10 +13,10 @@ from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceView
 from picluster.core.system.clock import BootClock
 from picluster.errors import ControlError, ProvisionError
+from picluster.runtime.system.service_leases import lease_end_ns
 from picluster.services.updates.system.units import (
     systemctl,
 )
-from picluster.volumes.system.service_leases import lease_end_ns
 
 AGENT = Path("/run/picluster")
 AGENT_S = 30.0

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from picluster.core.model.containers import container_unit_name, service_of_unit
 from picluster.core.private_values import LAYER, PRIVATE_SETTINGS, Hider, Values, format_values, parse_values
-from picluster.services.containers.one_off import InstalledUnit
+from picluster.runtime.rules.one_off import InstalledUnit
+from picluster.runtime.unit_settings import SETTING, format_settings_lines, replace_in_settings
 from picluster.services.containers.private_values import values_path
-from picluster.services.containers.unit_settings import SETTING, format_settings_lines, replace_in_settings
 from picluster.services.updates.items import UNITS, FileItem, Item
 
 ALL_SETTINGS = ("command", "ready", "check", "--entrypoint", "--label", "--annotation")

@@ -16,8 +16,8 @@ from picluster.core.model.services import Check, Service
 from picluster.core.slow_starts import LONGEST_START_S, may_continue_start
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
+from picluster.runtime.places import log_path
 from picluster.services.health.known_checks import apply_known_times, find_port_check, find_starting_page
-from picluster.services.logs.places import log_path
 from picluster.services.logs.program_log import COPY_LOGS, LINES, SEARCHED_LINES, extract_program_lines
 from picluster.services.logs.remote.reader import read_program_lines
 from picluster.services.system.fresh_health import renew_health

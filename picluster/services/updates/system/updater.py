@@ -29,7 +29,7 @@ from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.inventory.stored import load_installed, read_installed
 from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
-from picluster.services.layers.places import is_replaced_by_update
+from picluster.runtime.layer_places import is_replaced_by_update
 from picluster.services.updates.node_paths import PREPARED
 from picluster.services.updates.record import DataState, Phase, Side, TrialOptions, TrialResult, UpdateRecord, Verdict
 from picluster.services.updates.system.agent_calls import (
