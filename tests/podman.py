@@ -12,8 +12,10 @@ from pathlib import Path
 
 from picluster.core.private_values import format_values
 from picluster.inventory import load
+from picluster.runtime.migrations import parse_settings
+from picluster.runtime.rules.podman_arguments import build_arguments
 from picluster.runtime.system.private_values import reveal_settings
-from picluster.runtime.unit_settings import SETTING, parse_settings
+from picluster.runtime.unit_settings import SETTING
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.private_values import collect_values, values_path
 from tests.patience import until
@@ -61,12 +63,29 @@ def settings_of(unit):
     return parse_settings(input_of(unit))[0]
 
 
+def arguments_of(unit):
+    """Those of `podman run`, before the runtime adds its hook and takes the private values out."""
+    return build_arguments(settings_of(unit))
+
+
+def list_preparations(settings):
+    """As the units of 0.9.0 and earlier have them."""
+    return [
+        *([["layer", *settings.layer]] if settings.layer else []),
+        *(["adopt", *adoption] for adoption in settings.adoptions),
+        *(["renew" if is_renewed else "fill", source, target] for source, target, is_renewed in settings.filled_folders),
+        *(["create", source] for source in settings.created_folders),
+        *(["pin", source, str(number)] for number, source in enumerate(settings.pinned, 1)),
+    ]
+
+
 def list_released_start_words(unit):
     """The arguments of the step by which a unit of 0.8.0 has started this container."""
     settings = reveal_settings(settings_of(unit))
-    preparations = (word for one in settings.preparations for word in (*one, *[""] * (one[0] == "renew")))
+    preparations = (word for one in list_preparations(settings) for word in (*one, *[""] * (one[0] == "renew")))
     step = "run-once" if settings.is_oneshot else "start"
-    return [step, words(unit, "ExecStart")[2], settings.image, settings.user, *preparations, "--", *settings.podman]
+    command = [settings.podman, "run", *build_arguments(settings)]
+    return [step, words(unit, "ExecStart")[2], settings.image, settings.user, *preparations, "--", *command]
 
 
 def unit_of(text, *image):

@@ -1,6 +1,6 @@
 """The container runtime: what happens on a node between systemd's start of a unit and a container's first process, and back.
 
-    unit_settings      what a unit says about its container
+    unit_settings      what a unit says about its container; `rules/podman_arguments` makes Podman's words of it
     system/program     the commands that units call; start here
     system/admission   permits, orders, volumes and other conditions of a start
     system/start, stop the life of a container

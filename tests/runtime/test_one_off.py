@@ -6,11 +6,12 @@ import pytest
 
 from picluster.inventory import load
 from picluster.runtime.rules.one_off import InstalledUnit, OneOff, OneOffPlan
+from picluster.runtime.rules.podman_arguments import build_arguments
 from picluster.runtime.system.one_off import main
 from picluster.services.containers.install import format_container_unit
 from picluster.services.install.service_resources import format_lease_drop_in
 from picluster.services.layers.places import STORED_TARGET
-from tests.podman import settings_of
+from tests.podman import list_preparations, settings_of
 
 [SERVICE] = load(
     rf"""
@@ -48,11 +49,11 @@ def test_a_command_gets_the_slice_limits_variables_and_data_but_no_layer_and_no_
     one_off = plan(state, command=("reset", "--rm"))
     settings = one_off.build_settings()
     assert {"Slice=picluster-app.slice", "MemoryMax=96M"} <= set(one_off.list_unit_properties())
-    assert {word for word in UNIT.settings.podman if word.startswith("--env=")} <= set(settings.podman)
-    assert f"--volume=/run/picluster-mounts/{one_off.container}/1:/data" in settings.podman
-    assert not any(word.startswith(("--publish", "--detach", "--log-opt")) for word in settings.podman)
-    assert not any(kind == "layer" and folder for kind, folder, *_ in settings.preparations)
-    assert settings.podman[-3:] == [IMAGE, "reset", "--rm"]
+    assert settings.variables == UNIT.settings.variables
+    assert f"--volume=/run/picluster-mounts/{one_off.container}/1:/data" in build_arguments(settings)
+    assert not any(word.startswith(("--publish", "--detach", "--log-opt")) for word in build_arguments(settings))
+    assert not (settings.layer and settings.layer.folder)
+    assert build_arguments(settings)[-3:] == [IMAGE, "reset", "--rm"]
 
 
 @pytest.mark.parametrize(
@@ -65,7 +66,7 @@ def test_a_command_gets_the_slice_limits_variables_and_data_but_no_layer_and_no_
 )
 def test_it_takes_nothing_that_the_service_uses(state, container, network, volumes, relation):
     one_off = plan(state)
-    words = one_off.build_settings().podman[:-3]
+    words = build_arguments(one_off.build_settings())[:-3]
     assert [word for word in words if word.startswith(("--name", "--ip", "--network"))] in (
         [f"--name={container}", network],
         [network, f"--name={container}"],
@@ -75,15 +76,15 @@ def test_it_takes_nothing_that_the_service_uses(state, container, network, volum
 
 
 def test_the_command_is_the_own_one_unless_the_entry_point_is_replaced():
-    assert plan("stopped").build_settings().podman[-2:] == ["serve", "--name=own"]
-    assert plan("stopped", options=('--entrypoint=["sh"]',)).build_settings().podman[-1] == IMAGE
+    assert build_arguments(plan("stopped").build_settings())[-2:] == ["serve", "--name=own"]
+    assert build_arguments(plan("stopped", options=('--entrypoint=["sh"]',)).build_settings())[-1] == IMAGE
 
 
 def test_files_are_reached_in_the_layer_that_a_start_would_choose():
     settings = plan("stopped", command=("copy",), is_for_files=True).build_settings()
-    assert settings.preparations == UNIT.settings.preparations
-    assert "--network=none" in settings.podman
-    assert "copy" not in settings.podman
+    assert list_preparations(settings) == list_preparations(UNIT.settings)
+    assert "--network=none" in build_arguments(settings)
+    assert "copy" not in build_arguments(settings)
 
 
 def test_a_node_without_the_unit_refuses(tmp_path, monkeypatch, capfd):

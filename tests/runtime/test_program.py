@@ -20,7 +20,7 @@ from tests.runtime.test_steps import refuse, replicator
 from tests.support.syntax import read_outline
 
 PACKAGE = Path(picluster.__file__).parent
-SETTINGS = {"image": "id", "podman": ["podman", "run", "${PICLUSTER_WORD_1}", "a ${PICLUSTER_WORD_1}"], "stop_s": 7}
+SETTINGS = {"image": "id", "podman": "podman", "command": ["${PICLUSTER_WORD_1}", "a ${PICLUSTER_WORD_1}"], "stop_s": 7}
 
 
 def run(script, *words, settings=None, **variables):

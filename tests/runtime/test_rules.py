@@ -10,7 +10,7 @@ from picluster.runtime.rules.layer_choice import LayerChange, LayerKey, digest_s
 from picluster.runtime.rules.logs import complete_log
 from picluster.runtime.rules.name_server import build_name_server_options, list_reachable_resolvers
 from picluster.runtime.rules.ports import UdpPorts, list_udp_ports
-from picluster.runtime.unit_settings import UnitSettings, format_settings_lines
+from picluster.runtime.unit_settings import Ports, UnitSettings, format_settings_lines
 from tests.podman import settings_of
 
 FILES = (b"B=2\n\n#c\nA=1\n\n", "C=é".encode(), b"")
@@ -61,8 +61,8 @@ def test_the_name_server_forwards_to_servers_that_a_container_can_reach(resolv_c
 
 
 def test_only_published_udp_ports_lose_their_flows():
-    words = ("--publish=53:53/udp", "--publish=192.0.2.1:10-12:20-22/udp", "--publish=80:80/tcp", "--env=A=1:1/udp")
-    assert list(list_udp_ports(words)) == [UdpPorts("", 53, 53), UdpPorts("192.0.2.1", 10, 12)]
+    ports = (Ports(53, 53, 1, "udp", ""), Ports(10, 20, 3, "udp", "192.0.2.1"), Ports(80, 80, 1, "tcp", ""))
+    assert list(list_udp_ports(ports)) == [UdpPorts("", 53, 53), UdpPorts("192.0.2.1", 10, 12)]
 
 
 @pytest.mark.parametrize(
@@ -81,8 +81,8 @@ def test_a_log_is_continued_on_a_new_line(end, addition):
 @settings(derandomize=True, max_examples=50, deadline=None)
 @given(st.lists(st.text() | st.sampled_from(["%n", "\\", "$$", "\\n", '"', "\udcff"])))
 def test_any_word_reaches_the_runtime_unchanged(words):
-    unit = "\n".join(format_settings_lines(UnitSettings("id", words)))
-    assert settings_of(unit).podman == words
+    unit = "\n".join(format_settings_lines(UnitSettings("id", "podman", command=words)))
+    assert list(settings_of(unit).command) == words
 
 
 def test_the_executor_knows_the_code_of_an_interrupted_restore():

@@ -9,13 +9,15 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import container_unit_name
 from picluster.core.model.serialization import to_plain
-from picluster.runtime.places import HOOKS, PINS
-from picluster.runtime.unit_settings import SETTING, UnitSettings, parse_settings
+from picluster.runtime.migrations import parse_settings
+from picluster.runtime.places import PINS
+from picluster.runtime.rules.podman_arguments import add_options
+from picluster.runtime.unit_settings import SETTING, Layer, UnitSettings
 
 PROGRAM = ("/opt/picluster/bin/python3", "-I", "-B", "-m", "picluster.runtime.system.one_off")
 LABEL = "picluster.one-off"
@@ -24,14 +26,6 @@ INHERITED = (
     *("MemoryMax", "MemorySwapMax", "CPUWeight", "CPUQuota", "AllowedCPUs", "TasksMax"),
 )
 """The settings that the transient unit takes from the service's unit."""
-SUPERVISION = re.compile(
-    r"--(name|rm|detach|sdnotify|attach|log-[a-z]+|health[a-z-]*|tty|interactive|publish)(=.*)?", re.DOTALL
-)
-NETWORK = re.compile(
-    rf"--(network|ip|mac-address|add-host|dns|dns-[a-z]+)=.*|--sysctl=net\..*|--hooks-dir={re.escape(HOOKS)}", re.DOTALL
-)
-FOREIGN_NETWORK = re.compile(r"--network=(host|none|container:.*)")
-PROCESS = re.compile(r"--(entrypoint|workdir|device|init|sysctl)(=.*)?", re.DOTALL)
 EXISTING_PROGRAM = "/proc/self/exe"
 """crun wants an entry point that exists, even for a container that is never started."""
 
@@ -114,42 +108,41 @@ class OneOffPlan:
         else:
             yield from (f"{key}={service_unit}" for key in ("Conflicts", "Before"))
 
-    def build_settings(self) -> UnitSettings:
-        settings = self.unit.settings
-        assert settings is not None
-        return UnitSettings(
-            settings.image,
-            self._build_podman_command(settings),
-            stop_s=settings.stop_s,
-            user=settings.user,
-            shares=settings.shares,
-            needs_firewall=settings.needs_firewall,
-            seeds=() if self.is_container_running else settings.seeds,
-            preparations=self._choose_preparations(settings.preparations),
-            database_logs=() if self.is_container_running else settings.database_logs,
-            values_file=settings.values_file,
-        )
-
-    def _choose_preparations(self, preparations: Sequence[Sequence[str]]) -> Sequence[Sequence[str]]:
-        if self.order.is_for_files:
-            return preparations
-        if self.is_container_running:
-            return [preparation for preparation in preparations if preparation[0] == "pin"]
-        return [("layer", "", ""), *(preparation for preparation in preparations if preparation[0] in ("create", "pin"))]
-
-    def _build_podman_command(self, settings: UnitSettings) -> list[str]:
+    def build_settings(self, reveal: Callable[[UnitSettings], UnitSettings] = lambda settings: settings) -> UnitSettings:
+        """`reveal` puts the private values into the unit's settings, before those of the order override them."""
+        installed = self.unit.settings
+        assert installed is not None
         order = self.order
-        image_position = settings.podman.index(settings.image)
-        old_pins, new_pins = (f"--volume={PINS}/{name}/" for name in (order.service, self.container))
-        options = [word.replace(old_pins, new_pins) for word in settings.podman[2:image_position]]
-        options = [word for word in options if not SUPERVISION.fullmatch(word)]
-        options += [f"--name={self.container}", f"--label={LABEL}={order.service}", "--sdnotify=ignore", "--log-driver=none"]
+        old_pins, new_pins = (f"{PINS}/{name}/" for name in (order.service, self.container))
+        options = [f"--name={self.container}", f"--label={LABEL}={order.service}", "--sdnotify=ignore", "--log-driver=none"]
+        settings = reveal(installed)._replace(
+            mounts=[mount._replace(source=mount.source.replace(old_pins, new_pins)) for mount in installed.mounts],
+            service_options=(),
+            log="",
+            ports=(),
+            awaited_ports=(),
+            private_ports=(),
+            notes_end=False,
+        )
+        settings = add_options(settings, options)
+        if self.is_container_running:
+            settings = settings._replace(seeds=(), database_logs=())
         if order.is_for_files:
-            options = [word for word in options if not NETWORK.fullmatch(word) and not PROCESS.fullmatch(word)]
-            return [*settings.podman[:2], *options, "--network=none", f"--entrypoint={EXISTING_PROGRAM}", settings.image]
-        if self.is_container_running and not any(map(FOREIGN_NETWORK.fullmatch, options)):
-            options = [*(word for word in options if not NETWORK.fullmatch(word)), f"--network=container:{order.service}"]
-        options += ["--rm", "--interactive", *["--tty", "--env=TERM=xterm"] * order.has_terminal, *order.options]
-        has_entrypoint = any(word.startswith("--entrypoint=") for word in order.options)
-        command = order.command or (() if has_entrypoint else settings.podman[image_position + 1 :])
-        return [*settings.podman[:2], *options, settings.image, *command]
+            settings = _replace_network(settings, "none")
+            return settings._replace(entrypoint=EXISTING_PROGRAM, command=(), working_directory="", process_options=())
+        return self._adapt_to_command(settings._replace(layer=Layer("", ""), adoptions=(), filled_folders=()))
+
+    def _adapt_to_command(self, settings: UnitSettings) -> UnitSettings:
+        order = self.order
+        if self.is_container_running:
+            settings = settings._replace(layer=None, created_folders=())
+            if not any(network in ("host", "none") or network.startswith("container:") for network in settings.networks):
+                settings = _replace_network(settings, f"container:{order.service}")
+        has_entrypoint = add_options(UnitSettings("", ""), order.options).entrypoint is not None
+        settings = settings._replace(command=order.command or (() if has_entrypoint else settings.command))
+        terminal = ["--tty", "--env=TERM=xterm"] * order.has_terminal
+        return add_options(settings, ["--rm", "--interactive", *terminal, *order.options])
+
+
+def _replace_network(settings: UnitSettings, network: str) -> UnitSettings:
+    return settings._replace(networks=[network], network_options=(), has_name_server=False)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
+
+from picluster.runtime.unit_settings import Ports
 
 PRIVATE_TABLE = "ip picluster_private"
 
@@ -22,10 +23,11 @@ class UdpPorts(NamedTuple):
 ALL_UDP_PORTS = UdpPorts("", 1, 65_535)
 
 
-def list_udp_ports(podman_words: Iterable[str]) -> Iterator[UdpPorts]:
-    for word in (word for word in podman_words if word.endswith("/udp")):
-        if match := re.fullmatch(r"--publish=(?:([\d.]+):)?(\d+)(?:-(\d+))?:[\d-]+/udp", word):
-            yield UdpPorts(match[1] or "", int(match[2]), int(match[3] or match[2]))
+def list_udp_ports(published: Iterable[Ports]) -> Iterator[UdpPorts]:
+    """Ports of IPv6, and those that Podman chooses, are left out."""
+    for ports in published:
+        if ports.protocol == "udp" and ports.number and ":" not in ports.at:
+            yield UdpPorts(ports.at, ports.number, ports.number + ports.length - 1)
 
 
 def format_private_port_rules(invocation: str, proxy_address: str, endpoints: Iterable[str]) -> str:

@@ -10,12 +10,12 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import NoReturn
 
-from picluster.runtime.places import HOOKS
 from picluster.runtime.system.hook import run_hook
 from picluster.runtime.system.notes import remove_file, write_text
+from picluster.runtime.unit_settings import UnitSettings
 
 OWN_HOOKS = "/run/picluster-hooks"
 RELAY = 'echo $$ >"$0/request" && read -r code <"$0/answer" && exit "$code"'
@@ -23,20 +23,16 @@ TIMEOUT_S = 660
 
 
 @contextmanager
-def serve_hook(name: str, podman_words: Sequence[str], *, has_layer: bool) -> Iterator[list[str]]:
-    """Yield Podman's words with the hook that the container needs, if any. It can be called once within the block."""
-    words = list(podman_words)
-    jobs = ["layer"] * has_layer
-    with suppress(ValueError):
-        words.remove(f"--hooks-dir={HOOKS}")
-        jobs.append("network")
-    if not jobs and not any(word.startswith("--workdir=") for word in words):
-        yield words
+def serve_hook(name: str, settings: UnitSettings, *, has_layer: bool) -> Iterator[UnitSettings]:
+    """Yield the settings with the hook that the container needs, if any. It can be called once within the block."""
+    jobs = ["layer"] * has_layer + ["network"] * settings.has_name_server
+    if not jobs and not settings.working_directory:
+        yield settings
         return
     folder = f"{OWN_HOOKS}/{name}"
     hook = {"path": "/bin/sh", "args": ["sh", "-c", RELAY, folder], "timeout": TIMEOUT_S}
-    settings = {"version": "1.0.0", "when": {"always": True}, "stages": ["precreate"], "hook": hook}
-    write_text(f"{folder}/picluster.json", json.dumps(settings))
+    description = {"version": "1.0.0", "when": {"always": True}, "stages": ["precreate"], "hook": hook}
+    write_text(f"{folder}/picluster.json", json.dumps(description))
     pipes = (f"{folder}/request", f"{folder}/answer")
     for pipe in pipes:
         remove_file(pipe)
@@ -44,7 +40,7 @@ def serve_hook(name: str, podman_words: Sequence[str], *, has_layer: bool) -> It
     if not (server := os.fork()):
         _answer_once(name, jobs, *pipes)
     try:
-        yield [f"--hooks-dir={folder}", *words]
+        yield settings._replace(hook_folders=[folder, *settings.hook_folders])
     finally:
         os.kill(server, signal.SIGKILL)  # it still waits if Podman has failed early
         os.waitpid(server, 0)

@@ -31,11 +31,11 @@ from picluster.core.unit_steps import UnitStep, describe_interrupted_restore
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.places import CONTAINER_MARK, PINS, UPDATES
 from picluster.runtime.rules.one_off import LABEL, PROGRAM, InstalledUnit, OneOff, OneOffPlan
+from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
 from picluster.runtime.system.hook_server import serve_hook
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network.links import connect_or_log
-from picluster.runtime.system.network.node import add_gateway_address
 from picluster.runtime.system.notes import complain, read_boot_clock_ns, read_text
 from picluster.runtime.system.preparations import prepare_files
 from picluster.runtime.system.private_values import pass_privately, reveal_settings
@@ -45,12 +45,12 @@ from picluster.runtime.system.service_leases import lease_end_ns
 from picluster.runtime.system.start import (
     TERMINATED,
     clean_pins_around,
-    insert_secrets,
     prepare_node,
     remove_earlier_run,
 )
 from picluster.runtime.system.stop import clean_up, remove_container
 from picluster.runtime.system.volumes import open_volume, release_volumes
+from picluster.runtime.unit_settings import UnitSettings
 
 KILLED = 128 + signal.SIGKILL
 STOP_S = 10
@@ -180,32 +180,30 @@ def _hide_output_unless_failing() -> Iterator[None]:
 
 def _run_container(plan: OneOffPlan) -> int:
     name = plan.container
-    settings = reveal_settings(plan.build_settings())
-    podman, _, *words = insert_secrets(settings.podman)
+    settings = plan.build_settings(lambda installed: insert_secrets(reveal_settings(installed), os.environ))
     if prepare_node(name, settings):
         return NOT_STARTED
-    add_gateway_address(words)
     remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     code = TERMINATED
     with clean_pins_around(container.pins) as signals:
-        has_layer = prepare_files(container, settings.preparations, words)
-        if "--network=host" in words and not plan.is_container_running:
+        has_layer = prepare_files(container, settings)
+        if settings.uses_host_network and not plan.is_container_running:
             connect_or_log(name, os.getpid())
-        with pass_privately(words, settings.image) as words, serve_hook(name, words, has_layer=has_layer) as words:
+        with pass_privately(settings) as public, serve_hook(name, public, has_layer=has_layer) as hooked:
             if not signals and plan.order.is_for_files:
-                code = _run_with_files(plan, podman, words)
+                code = _run_with_files(plan, hooked)
             elif not signals:
-                code = run_interactively([podman, "run", *words])
+                code = run_interactively([hooked.podman, "run", *build_arguments(hooked)])
     return TERMINATED if signals else code if code >= 0 else 128 - code
 
 
-def _run_with_files(plan: OneOffPlan, podman: str, words: Sequence[str]) -> int:
+def _run_with_files(plan: OneOffPlan, settings: UnitSettings) -> int:
     """`podman init` sets all mounts up, and leaves a process that waits for a start."""
     try:
-        run(podman, "create", *words)
-        run(podman, *(word for word in words if word.startswith("--hooks-dir=")), "init", plan.container)
+        run(settings.podman, "create", *build_arguments(settings))
+        run(settings.podman, *(f"--hooks-dir={folder}" for folder in settings.hook_folders), "init", plan.container)
         return run_interactively(plan.order.command)
     finally:
         remove_container(plan.container, 0)

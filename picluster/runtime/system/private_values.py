@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from picluster.core.private_values import NO_EVENTS, is_hidden, parse_values
-from picluster.runtime.unit_settings import UnitSettings, replace_in_settings
+from picluster.runtime.unit_settings import Pair, UnitSettings, replace_in_settings
 
 LABEL_NAME = re.compile(r"\w[\w./-]*")
 LONGEST_LINE_BYTES = 60_000
@@ -37,43 +37,37 @@ def list_event_options() -> list[str]:
 
 
 @contextmanager
-def pass_privately(words: Sequence[str], image: str) -> Iterator[list[str]]:
-    """Yield the arguments of `podman run` with its variables and labels in files, which exist during the block.
+def pass_privately(settings: UnitSettings) -> Iterator[UnitSettings]:
+    """Yield the settings with their variables and labels in files, which exist during the block.
 
     Every user can read a command line. A variable that fits no line of a file comes from Podman's own environment.
     """
-    position = words.index(image) if image in words else 0
-    options = list_event_options()
-    variables: dict[str, str | None] = {}
-    labels: dict[str, str] = {}
-    for word in words[:position]:
-        option, _, pair = word.partition("=")
-        name, equals, value = pair.partition("=")
-        if option == "--env" and name:
-            variables[name] = value if equals else None
-        elif option == "--label" and equals and LABEL_NAME.fullmatch(name) and _fits_line(pair):
-            labels[name] = value
-        else:
-            options.append(word)
-    lines = {name: value for name, value in variables.items() if value is not None and _fits_line(f"{name}={value}")}
+    variables = dict(settings.variables)
+    lines = {name: value for name, value in variables.items() if _fits_line(name, value)}
+    labels = [pair for pair in settings.labels if LABEL_NAME.fullmatch(pair.name) and _fits_line(*pair)]
+    settings = settings._replace(
+        variables=[Pair(name, None) for name in variables if name not in lines],
+        labels=[pair for pair in settings.labels if pair not in labels],
+        options=[*list_event_options(), *settings.options],
+    )
     with ExitStack() as stack:
-        for option, pairs in (("--env-file", lines), ("--label-file", labels)):
+        for field, pairs in (("environment_files", lines), ("label_files", dict(labels))):
             if pairs:
                 file = stack.enter_context(open(os.memfd_create("podman"), "wb"))
                 file.writelines(os.fsencode(f"{name}={value}\n") for name, value in pairs.items())
                 file.flush()
-                options.append(f"{option}=/proc/{os.readlink('/proc/self')}/fd/{file.fileno()}")
-        for name in (name for name in variables if name not in lines):
-            options.append(f"--env={name}")
+                settings = settings.extend_field(field, f"/proc/{os.readlink('/proc/self')}/fd/{file.fileno()}")
+        for name, _ in settings.variables:
             if (long_value := variables[name]) is not None:
                 stack.callback(_set_variable, name, os.environ.get(name))
                 _set_variable(name, long_value)
-        yield [*options, *words[position:]]
+        yield settings
 
 
-def _fits_line(pair: str) -> bool:
+def _fits_line(name: str, value: str | None) -> bool:
     """Podman skips comments and leading blanks (man 1 podman-run, ENVIRONMENT)."""
-    return not re.search(r"^[\s#]|[\r\n]", pair) and len(os.fsencode(pair)) <= LONGEST_LINE_BYTES
+    pair = f"{name}={value}"
+    return value is not None and not re.search(r"^[\s#]|[\r\n]", pair) and len(os.fsencode(pair)) <= LONGEST_LINE_BYTES
 
 
 def _set_variable(name: str, value: str | None) -> None:

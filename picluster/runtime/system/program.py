@@ -62,7 +62,7 @@ def _run_command(arguments: Sequence[str]) -> int:
 
 
 def _run_container_command(command: str, service: str) -> int:
-    from picluster.runtime.unit_settings import parse_settings
+    from picluster.runtime.migrations import parse_settings
 
     try:
         settings, unknown_keys = parse_settings("" if sys.stdin.isatty() else sys.stdin.read())

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from picluster.core.portable.processes import replace_process, run, run_interactively
-from picluster.core.unit_steps import RUNTIME, SECRET_WORD, UnitStep
+from picluster.core.unit_steps import RUNTIME, UnitStep
 from picluster.runtime.places import ANSWER_MARK, CONMON_PID, CONTAINER_MARK, log_path
+from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
@@ -39,9 +40,7 @@ TERMINATED = 128 + signal.SIGTERM
 
 def start_container(name: str, settings: UnitSettings) -> int:
     """Return an exit code when the container is ready. That of a oneshot has ended by then, and this does not return."""
-    settings = reveal_settings(settings)
-    podman, ready, health = map(insert_secrets, (settings.podman, settings.ready, settings.health))
-    settings = settings._replace(podman=podman, ready=ready, health=health)
+    settings = insert_secrets(reveal_settings(settings), os.environ)
     supervisor = Supervisor()
     if code := prepare_node(name, settings):
         return code
@@ -64,10 +63,6 @@ def start_container(name: str, settings: UnitSettings) -> int:
     return (find_exit_code(name) or int(bool(settings.ready))) if has_more_to_do else 0  # it has ended at once
 
 
-def insert_secrets(words: Sequence[str]) -> list[str]:
-    return [os.environ.get(word[2:-1], "") if SECRET_WORD.fullmatch(word) else word for word in words]
-
-
 def prepare_node(name: str, settings: UnitSettings) -> int:
     # The executor recognises a start that waits for a share by the command line of this child.
     if settings.shares and (code := run_interactively([RUNTIME, "step", UnitStep.CHECK_SHARES, *settings.shares])):
@@ -83,26 +78,23 @@ def prepare_node(name: str, settings: UnitSettings) -> int:
 
 
 def _run_podman(name: str, settings: UnitSettings) -> int:
-    podman, _, *words = settings.podman
-    node.add_gateway_address(words)
+    node.add_gateway_address(settings.ports)
     remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
     remove_file(ANSWER_MARK.format(name))
     forget_fault(name)
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     with clean_pins_around(container.pins) as signals:
-        has_layer = prepare_files(container, settings.preparations, words)
+        has_layer = prepare_files(container, settings)
         follow_request(name, has_layer=has_layer)
-        if "--network=host" in words:
+        if settings.uses_host_network:
             with report_failure("the packet rules cannot be loaded"):
                 packet_rules.prepare_firewall()  # they know the container's sockets by its slice, which may be new
             connect_or_log(name, os.getpid())
-        if f"--log-opt=path={log_path(name)}" in words:
+        if settings.log == log_path(name):
             with report_failure("the log cannot be prepared"):
                 prepare_log(name)
-        command = [podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}"]
-        with pass_privately(words, settings.image) as public_words:
-            code = 0 if signals else _run_with_hook(name, command, public_words, has_layer=has_layer)
+        code = 0 if signals else _run_with_hook(name, settings, has_layer=has_layer)
         if code in NOT_CREATED and has_layer:
             with report_failure("its layer cannot be examined"):
                 note_mount_fault(name)
@@ -140,9 +132,11 @@ def clean_pins_around(pins: Pins) -> Iterator[list[int]]:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
-def _run_with_hook(name: str, command: Sequence[str], words: Sequence[str], *, has_layer: bool) -> int:
-    with serve_hook(name, words, has_layer=has_layer) as hooked_words:
-        return run_interactively([*command, *hooked_words])
+def _run_with_hook(name: str, settings: UnitSettings, *, has_layer: bool) -> int:
+    with pass_privately(settings) as public, serve_hook(name, public, has_layer=has_layer) as hooked:
+        return run_interactively(
+            [hooked.podman, "run", f"--conmon-pidfile={CONMON_PID.format(name)}", *build_arguments(hooked)]
+        )
 
 
 def _complete_start(name: str, conmon: int, settings: UnitSettings, supervisor: Supervisor) -> int:
@@ -150,9 +144,9 @@ def _complete_start(name: str, conmon: int, settings: UnitSettings, supervisor: 
         supervisor.report_main_process(conmon)
         supervisor.extend_time_limit(settings.start_s)
     node.allow_hairpins()
-    node.forget_udp_flows(list(list_udp_ports(settings.podman)))
+    node.forget_udp_flows(list(list_udp_ports(settings.ports)))
     # Otherwise it is connected already, or has no network to connect.
-    if has_links() and not any(word.startswith(("--hooks-dir=", "--network=")) for word in settings.podman):
+    if has_links() and not settings.has_name_server and not settings.networks:
         connect_or_log(name, next(list_children(conmon), 0))
     if settings.ready and not await_ready(conmon, settings.start_s, settings.ready, supervisor):
         return 1

@@ -15,7 +15,7 @@ from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
 from picluster.runtime.system.private_values import list_event_options
 from picluster.runtime.system.programs import report_failure
-from picluster.runtime.unit_settings import UnitSettings
+from picluster.runtime.unit_settings import DatabaseLog, UnitSettings
 
 EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'
 KILLED = 137
@@ -80,7 +80,7 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
-    layers = locate_layers(name, settings.preparations)
+    layers = locate_layers(name, settings.layer)
     with report_failure("the end of its run cannot be noted in its layer"):
         mark_unused(layers)
     code = apply_database_logs(settings.database_logs)
@@ -94,8 +94,8 @@ def clean_up(name: str, settings: UnitSettings) -> int:
     return code
 
 
-def apply_database_logs(databases: Sequence[Sequence[str]]) -> int:
-    """Make databases that are mounted alone whole. Each comes with the path of its log, without the suffix."""
+def apply_database_logs(databases: Sequence[DatabaseLog]) -> int:
+    """Make databases that are mounted alone whole."""
     code = 0
     for database, log in databases:
         if os.path.isfile(database) and any(map(_has_content, (f"{log}-wal", f"{log}-journal"))):

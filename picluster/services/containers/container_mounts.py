@@ -7,7 +7,6 @@ before version 5.2 the first container on each node gives their top folder to th
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -15,6 +14,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 from picluster.runtime.places import INSIDE, PINS
+from picluster.runtime.rules.one_off import InstalledUnit
+from picluster.runtime.unit_settings import Adoption, FilledFolder, Layer, UnitSettings
 
 
 @frozen_dataclass
@@ -101,24 +102,29 @@ def _find_database_logs(
                 yield source, MountSource(volume.path, files + mount.target)
 
 
-def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[tuple[str, ...]]:
-    """Yield the preparations by which the runtime opens the layer, adopts earlier data, and fills, renews, creates and pins
-    the mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data."""
+def add_preparations(settings: UnitSettings, service: Service, mounts: Mounts, declared: Sequence[str]) -> UnitSettings:
+    """Return the settings with the layer, and with the work on the mounts' folders. `declared` are the paths that the image
+    names as VOLUME; only these adopt data."""
     if layer := service.layer:
-        yield "layer", str(_split_source(layer.path, [volume.path for volume in service.volumes])), layer.settings
+        folder = _split_source(layer.path, [volume.path for volume in service.volumes])
+        settings = settings._replace(layer=Layer(str(folder), layer.settings))
     elif service.container and service.container.like_docker:
-        yield "layer", "", ""
-    for source, target in mounts.filled:
-        if target in declared:
-            for earlier in _list_earlier_sources(service, source, target):
-                yield "adopt", str(source), str(earlier)
-    for source, target in mounts.filled:
-        is_database_folder = is_within(source.inner, DATABASE_FOLDERS) and source.inner.count("/") == 2
-        yield "renew" if is_database_folder else "fill", str(source), target
-    for source in mounts.parts:
-        yield "create", str(source)
-    for number, source in enumerate(mounts.pinned, 1):
-        yield "pin", str(source), str(number)
+        settings = settings._replace(layer=Layer("", ""))
+    return settings._replace(
+        adoptions=[
+            Adoption(str(source), str(earlier))
+            for source, target in mounts.filled
+            if target in declared
+            for earlier in _list_earlier_sources(service, source, target)
+        ],
+        filled_folders=[FilledFolder(str(source), target, _is_database_folder(source)) for source, target in mounts.filled],
+        created_folders=list(map(str, mounts.parts)),
+        pinned=list(map(str, mounts.pinned)),
+    )
+
+
+def _is_database_folder(source: MountSource) -> bool:
+    return is_within(source.inner, DATABASE_FOLDERS) and source.inner.count("/") == 2
 
 
 def _list_earlier_sources(service: Service, source: MountSource, target: str) -> Iterator[MountSource]:
@@ -140,7 +146,10 @@ def parse_local_data_paths(service: str, unit: str) -> list[str]:
 
     These are the targets of `Mounts.local`. An earlier release has written the unit, by rules of its own.
     """
-    return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit.replace(INSIDE, "/"))
+    settings = InstalledUnit(unit).settings
+    sources = (mount.source for mount in (settings.mounts if settings else ()))
+    folder = f"{LOCAL_DATA}/{service}"
+    return [source.removeprefix(folder) for source in sources if source.startswith(f"{folder}/")]
 
 
 def _split_source(path: str, writable_roots: Sequence[str]) -> MountSource:

@@ -20,12 +20,12 @@ from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Change
 from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
-from picluster.runtime.unit_settings import UnitSettings, format_settings_lines, replace_in_settings
+from picluster.runtime.unit_settings import DatabaseLog, Seed, UnitSettings, format_settings_lines, replace_in_settings
 from picluster.services.containers import docker_defaults
-from picluster.services.containers.container_mounts import list_preparations, plan_container_mounts
+from picluster.services.containers.container_mounts import add_preparations, plan_container_mounts
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import build_limit_settings, compute_cpu_percent
-from picluster.services.containers.podman_command import build_podman_command
+from picluster.services.containers.podman_command import build_podman_settings
 from picluster.services.containers.private_values import collect_values, values_path
 from picluster.services.firewall.containers import get_proxy_address, list_private_ports
 
@@ -235,9 +235,8 @@ def _build_runtime_settings(
     private_ports = [f"{address}:{number}" for address, number in list_private_ports(service)]
     folders = {volume.name: volume.path for volume in service.volumes}
     has_usual_stop = container.like_docker and service.stop_s == STOP_S
-    settings = UnitSettings(
-        image=image_id,
-        podman=build_podman_command(service, container, image_id, mounts.bound, log),
+    settings = build_podman_settings(service, container, image_id, mounts.bound, log)
+    settings = add_preparations(settings, service, mounts, declared)._replace(
         start_s=service.start_s,
         stop_s=DOCKER_STOP_S if has_usual_stop else max(1, service.stop_s - STOPPING_S),
         user=container.user,
@@ -248,11 +247,10 @@ def _build_runtime_settings(
         awaited_ports=[port.number for port in service.ports if port.at and str(port) in PROXY_PORTS],
         proxy_address=get_proxy_address(service) if private_ports else "",
         private_ports=private_ports,
-        seeds=[(folders[seed.volume], seed.path, seed.archive) for seed in service.seeds],
-        preparations=list(list_preparations(service, mounts, declared)),
+        seeds=[Seed(folders[seed.volume], seed.path, seed.archive) for seed in service.seeds],
         ready=image_check if container.ready == IMAGE_CHECK else container.ready,
         cpu_percent=0 if container.oneshot else compute_cpu_percent(container.limits),
-        database_logs=[(str(database), str(log_path)) for database, log_path in mounts.database_logs],
+        database_logs=[DatabaseLog(str(database), str(log_path)) for database, log_path in mounts.database_logs],
     )
     if not (service.check and service.container and service.container.health):
         return settings

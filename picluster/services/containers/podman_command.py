@@ -1,4 +1,4 @@
-"""Turns a container into the arguments of `podman run`. No other code writes them."""
+"""Turns a container into the settings that the runtime gives to Podman, and spells the options that it passes on unread."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ from picluster.core.model.containers import (
     UnmanagedMount,
 )
 from picluster.core.model.services import Service
-from picluster.runtime.places import HOOKS, INTERNAL, log_path
+from picluster.runtime.places import INTERNAL, log_path
+from picluster.runtime.rules.podman_arguments import add_options, format_publish_option
+from picluster.runtime.unit_settings import BindMount, Pair, Ports, UnitSettings
 from picluster.services.containers.conflicts import resolve_conflicts
 from picluster.services.containers.docker_defaults import add_docker_defaults
 from picluster.services.containers.limits import LIMIT_OPTIONS
@@ -31,24 +33,48 @@ PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 
 
-def build_podman_command(
+def build_podman_settings(
     service: Service, container: Container, image_id: str, bound_mounts: Sequence[Mount], log: str
-) -> tuple[str, ...]:
-    """Return the whole `podman run` command line for the service's container.
+) -> UnitSettings:
+    """Return the settings from which the runtime builds `podman run` for the service's container.
 
     `bound_mounts` take the place of the container's `mounts`. `log` is a file that takes the output in place of the
-    service's log. The command names the image by `image_id`, not by its tag.
+    service's log.
     """
-    return (
-        PODMAN,
-        "run",
-        *_format_supervision_options(service, container, log),
-        *_format_connection_options(service, container),
-        *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in bound_mounts),
-        *_format_pair_options("--env", container.environment),
-        *format_podman_options(resolve_conflicts(_add_defaults(service, container))),
-        image_id,
-        *container.command,
+    has_own_log = not log and any(option.name.startswith("--log-") for option in container.unknown_options)
+    resolved = resolve_conflicts(_add_defaults(service, container))
+    network = resolved.network
+    is_shared = network.mode in (NetworkMode.HOST, NetworkMode.CONTAINER)
+    ports = (PortRange(port.number, port.inside, 1, port.protocol, port.at) for port in service.ports if not is_shared)
+    settings = UnitSettings(
+        image=image_id,
+        podman=PODMAN,
+        entrypoint=_format_entrypoint(resolved.entrypoint),
+        command=resolved.command,
+        working_directory=resolved.working_directory,
+        variables=[Pair(*pair) for pair in resolved.environment],
+        environment_files=resolved.environment_files,
+        labels=[Pair(*pair) for pair in resolved.labels],
+        annotations=[Pair(*pair) for pair in resolved.annotations],
+        mounts=[BindMount(mount.source, mount.target, "ro" if mount.read_only else "") for mount in bound_mounts],
+        networks=list(_list_networks(network)),
+        ports=list(map(_convert_ports, (*ports, *network.unmanaged_ports))),
+        has_name_server=has_name_server(service),
+        log="" if has_own_log else log or log_path(service.name),
+    )
+    hostname = network.hostname or (service.name if resolved.namespaces.has_own_hostname and not is_shared else "")
+    rest = replace(
+        resolved,
+        entrypoint=None,
+        working_directory="",
+        environment_files=(),
+        labels=(),
+        annotations=(),
+        network=replace(network, mode=NetworkMode.BRIDGE, podman_networks=(), unmanaged_ports=(), hostname=hostname),
+    )
+    log_options = _format_log_options(container, has_own_log=has_own_log, is_limited=bool(log))
+    return add_options(
+        settings, (*_format_supervision_options(service, container), *log_options, *format_podman_options(rest))
     )
 
 
@@ -71,8 +97,8 @@ def format_podman_options(container: Container) -> tuple[str, ...]:
         labels.insert(position, secret_option)
     return (
         *container.secret_options[:first_secret_label],
-        *_format_entrypoint(container.entrypoint),
-        *map(_format_publish_option, network.unmanaged_ports),
+        *([] if container.entrypoint is None else [f"--entrypoint={_format_entrypoint(container.entrypoint)}"]),
+        *(format_publish_option(_convert_ports(ports)) for ports in network.unmanaged_ports),
         *map(_format_mount_option, container.unmanaged_mounts),
         *_format_option("--image-volume", container.image_volume_mode),
         *_format_option("--tz", container.time_zone),
@@ -151,54 +177,43 @@ def _add_defaults(service: Service, container: Container) -> Container:
     return replace(container, network=network, devices=devices, limits=Limits(), spelling=Spelling())
 
 
-def _format_supervision_options(service: Service, container: Container, log: str) -> Iterator[str]:
-    """Yield the options that let systemd supervise the container: its name, readiness, control group and logging."""
+def _format_supervision_options(service: Service, container: Container) -> Iterator[str]:
+    """Yield the options that let systemd supervise the container: its name, readiness and control group."""
     yield from (f"--name={service.name}", "--replace")
     if not service.restart:
         yield "--rm"
     yield from ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
-    yield from ("--cgroups=disabled", "--pull=never", *_format_log_options(service, container, log), "--image-volume=ignore")
+    yield from ("--cgroups=disabled", "--pull=never", "--image-volume=ignore")
     asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
     if not asks_podman and not container.podman_health:
         yield "--no-healthcheck"  # Podman would run the image's check by a timer, and write each result to the card
 
 
-def _format_log_options(service: Service, container: Container, log: str) -> Iterator[str]:
-    """Yield the options that send the container's output to the file `log`, or else to the service's log file.
-
-    If the owner has set log options and `log` is empty, only the log driver is chosen.
-    """
-    if not log and any(option.name.startswith("--log-") for option in container.unknown_options):
+def _format_log_options(container: Container, *, has_own_log: bool, is_limited: bool) -> Iterator[str]:
+    if has_own_log:
         # The owner's options follow, and may need the journal. In the foreground the output is that of the unit.
         yield f"--log-driver={'none' if container.oneshot else 'journald'}"
         return
-    yield from ("--log-driver=k8s-file", f"--log-opt=path={log or log_path(service.name)}")
-    if log:
+    yield "--log-driver=k8s-file"
+    if is_limited:
         yield "--log-opt=max-size=4mb"
     if container.oneshot:
         yield "--attach=stdin"  # otherwise Podman would repeat the output in the journal
 
 
-def _format_connection_options(service: Service, container: Container) -> Iterator[str]:
-    """Yield the options for a shared network, or else for the host name and published ports; and the name server's hook."""
-    if container.network.mode is NetworkMode.HOST:
-        yield "--network=host"
-    elif container.network.mode is NetworkMode.CONTAINER:
-        yield f"--network=container:{container.network.owner}"
-    else:
-        if container.namespaces.has_own_hostname and not container.network.hostname:
-            yield f"--hostname={service.name}"
-        yield from (
-            _format_publish_option(PortRange(port.number, port.inside, 1, port.protocol, port.at)) for port in service.ports
-        )
-    if has_name_server(service):
-        yield f"--hooks-dir={HOOKS}"
+def _list_networks(network: Network) -> Iterator[str]:
+    if network.mode is NetworkMode.CONTAINER:
+        yield f"container:{network.owner}"
+    elif network.mode is not NetworkMode.BRIDGE:
+        yield "host" if network.mode is NetworkMode.HOST else "none"
+    yield from network.podman_networks
 
 
-def _format_entrypoint(entrypoint: Sequence[str] | None) -> Iterator[str]:
-    if entrypoint is not None:
-        command_json = json.dumps(entrypoint, ensure_ascii=False) if entrypoint else ""
-        yield f"--entrypoint={command_json if command_json.isprintable() else json.dumps(entrypoint)}"
+def _format_entrypoint(entrypoint: Sequence[str] | None) -> str | None:
+    if entrypoint is None:
+        return None
+    command_json = json.dumps(entrypoint, ensure_ascii=False) if entrypoint else ""
+    return command_json if command_json.isprintable() else json.dumps(entrypoint)
 
 
 def _format_namespace_options(namespaces: Namespaces) -> Iterator[str]:
@@ -233,14 +248,8 @@ def _format_network_options(network: Network) -> Iterator[str]:
         yield from _format_option("--ip", network.address)
 
 
-def _format_publish_option(ports: PortRange) -> str:
-    def format_range(first: int) -> str:
-        return str(first) if ports.count == 1 else f"{first}-{first + ports.count - 1}"
-
-    address = f"[{ports.at}]" if ":" in ports.at else ports.at
-    outer = format_range(ports.number) if ports.number else ""
-    mapping = f"{address}:{outer}:{format_range(ports.inside)}".lstrip(":")
-    return f"--publish={mapping}/{ports.protocol}"
+def _convert_ports(ports: PortRange) -> Ports:
+    return Ports(ports.number, ports.inside, ports.count, ports.protocol, ports.at)
 
 
 def _format_mount_option(mount: UnmanagedMount) -> str:

@@ -79,5 +79,5 @@ def test_a_secret_of_several_lines_is_in_no_unit(add, tmp_path):
     inventory = read_inventory(tmp_path / "home.toml")
     [service] = inventory.services
     unit = format_container_unit(service, service.container, "0" * 64)
-    assert ('"--env=PRIVATE_KEY"' in unit, "sesame" in unit, "EnvironmentFile=" in unit) == (True, False, True)
+    assert ('["PRIVATE_KEY", null]' in unit, "sesame" in unit, "EnvironmentFile=" in unit) == (True, False, True)
     assert list(apps_of(inventory)["news"].secrets.values()) == ['PRIVATE_KEY="open\n\\"sesame\\"\n"\n']

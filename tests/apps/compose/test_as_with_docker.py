@@ -19,7 +19,7 @@ from picluster.services.containers.name_server import add_name_server
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
 from tests.docker_judge import docker, expected, story
-from tests.podman import settings_of
+from tests.podman import arguments_of
 from tests.support.tables import cases
 
 SETTINGS = {"Volumes": {"/www": {}, "/www/uploads": {}}, "Healthcheck": {"Test": ["CMD", "ask"], "Interval": 300 * 10**9}}
@@ -165,7 +165,7 @@ def test_the_only_container_of_an_app_knows_its_own_names(tmp_path):
     service = desk_with(tmp_path, "restart: always").services()["news-web"]
     network = service.container.network
     assert {host.name: host.address for host in network.all_hosts} == dict.fromkeys(("web", "news-web-1"), network.address)
-    words = settings_of(format_container_unit(service, service.container, "id")).podman
+    words = arguments_of(format_container_unit(service, service.container, "id"))
     assert f" --ip={network.address} --add-host=web:{network.address} " in " ".join(words)
 
 

@@ -28,7 +28,7 @@ def judge(desk, mounts, image="notes:1", keys=None, **others):
     assert ("Mount its folder" in desk.warnings()) is not verdict.startswith("✓"), verdict
     [web] = (part for part in parts if part.name == "news-web")
     settings = settings_of(format_container_unit(web, web.container, "image"))
-    is_renewed = any(kind == "renew" for kind, *_ in settings.preparations)
+    is_renewed = any(folder.is_renewed for folder in settings.filled_folders)
     assert is_renewed is any("/_databases/" in one.source for one in web.container.mounts)
     assert not is_renewed or any("/_databases/" in log for _, log in settings.database_logs)
     return WARNED if not verdict.startswith("✓") else KEPT if is_renewed else PLAIN

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from picluster.inventory.files import read_inventory
-from picluster.services.containers.podman_command import build_podman_command
+from picluster.runtime.rules.podman_arguments import build_arguments
+from picluster.services.containers.podman_command import build_podman_settings
 from tests.apps.compose.generated_apps import write_app
 from tests.apps.compose.test_as_with_docker import desk_with
 from tests.podman import own_podman
@@ -34,7 +35,7 @@ def test_podman_creates_each_container(tmp_path_factory):
         image = podman.image()
         for service in services:
             container = replace(service.container, user="", command=("true",))
-            words = build_podman_command(service, container, image, (), "")[2:]
+            words = build_arguments(build_podman_settings(service, container, image, (), ""))
             assert podman.run("podman", "create", *(word for word in words if not word.startswith(NEEDS_A_NODE)))
 
 
@@ -48,4 +49,5 @@ def test_podman_creates_each_container(tmp_path_factory):
 )
 def test_a_device_gets_its_other_name(tmp_path, keys, word):
     service = desk_with(tmp_path, f"devices: ['/dev/ttyUSB0:/dev/zigbee'], {keys}").services()["news-web"]
-    assert [given for given in build_podman_command(service, service.container, "id", (), "") if "zigbee" in given] == [word]
+    arguments = build_arguments(build_podman_settings(service, service.container, "id", (), ""))
+    assert [given for given in arguments if "zigbee" in given] == [word]

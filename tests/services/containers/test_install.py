@@ -16,7 +16,7 @@ from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import format_container_unit, image_link_path, image_marker_path
 from picluster.services.system.stored_images import find_paths_without_volume, read_tag_digest
 from picluster.services.updates.node_paths import release_path
-from tests.podman import settings_of
+from tests.podman import arguments_of, settings_of
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
 
 IMAGE = "docker.io/library/notes:1"
@@ -70,22 +70,20 @@ def test_the_image_and_the_data_come_before_the_unit():
 def test_the_unit_runs_the_container_in_its_own_control_group():
     text = format_container_unit(SERVICE, SERVICE.container, READY.number)
     assert words(text, "ExecStart") == [RUNTIME, "start", "notes"]
-    assert settings_of(text).preparations == [["fill", "/srv/notes", "/data"]]
-    assert settings_of(text).podman[7:] == [
-        "--cgroups=disabled",
-        "--pull=never",
-        "--log-driver=k8s-file",
+    assert settings_of(text).filled_folders == [("/srv/notes", "/data", False)]
+    assert arguments_of(text) == [
         "--log-opt=path=/var/lib/picluster-logs/notes.log",
-        "--image-volume=ignore",
-        "--no-healthcheck",
-        "--hostname=notes",
         "--publish=80:8080/tcp",
         "--publish=53:53/udp",
+        *("--name=notes", "--rm", "--detach", "--sdnotify=conmon"),
+        "--log-driver=k8s-file",
         "--volume=/srv/notes:/data",
         "--volume=/etc/localtime:/etc/localtime:ro",
         "--volume=/var/lib/picluster/mounts/notes/etc/notes.conf:/etc/notes.conf:ro",
         "--volume=/var/lib/picluster/mounts/notes/run/secrets/password:/run/secrets/password:ro",
         "--env=GREETING=<hidden>",
+        *("--replace", "--cgroups=disabled", "--pull=never", "--image-volume=ignore", "--no-healthcheck"),
+        "--hostname=notes",
         "--cap-add=NET_ADMIN",
         READY.number,
         *("notes", "--title", "Our notes"),
@@ -245,12 +243,8 @@ def test_the_runtime_sets_the_limit_on_processor_time():
 
 def test_an_app_adopts_what_it_had_in_a_volume_of_its_image():
     container = replace(SERVICE.container, like_docker=True)
-    preparations = settings_of(
-        format_container_unit(replace(SERVICE, container=container), container, "id", ["/data/db"])
-    ).preparations
-    assert " adopt /srv/notes/./db /var/lib/picluster-containers/notes/./data/db fill /srv/notes /data " in " ".join(
-        map(" ".join, preparations)
-    )
+    settings = settings_of(format_container_unit(replace(SERVICE, container=container), container, "id", ["/data/db"]))
+    assert settings.adoptions == [("/srv/notes/./db", "/var/lib/picluster-containers/notes/./data/db")]
 
 
 def test_a_port_for_the_reverse_proxy_is_closed_to_others_before_the_container_starts():

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from picluster.core.model.containers import Container
-from picluster.runtime.places import HOOKS
 from picluster.services.containers.name_server import add_name_server
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import format_podman_options
@@ -27,7 +26,7 @@ UPSTREAM = "dnsmasq --conf-file=/dev/null --no-resolv --pid-file --host-record=f
 
 @pytest.mark.parametrize(("keys", "has_it"), [('app = "app"', True), ("", False), ('app = "app"\nnetwork = "host"', False)])
 def test_only_apps_with_a_network_of_their_own_have_it(keys, has_it):
-    assert (f"--hooks-dir={HOOKS}" in settings_of(unit_of(APP + keys, "id")).podman) is has_it
+    assert settings_of(unit_of(APP + keys, "id")).has_name_server is has_it
 
 
 @contextmanager

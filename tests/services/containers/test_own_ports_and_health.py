@@ -13,7 +13,7 @@ from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.loader import list_inventory_warnings
 from tests.apps.compose.folder import HOME
-from tests.podman import ONE_HIERARCHY, input_of, own_podman, settings_of, unit_of, words
+from tests.podman import ONE_HIERARCHY, arguments_of, input_of, own_podman, settings_of, unit_of, words
 from tests.support.step_script import StepScript
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
@@ -66,16 +66,14 @@ def test_a_service_without_data_has_its_ports_only_where_its_address_can_go():
 
 
 def test_a_fixed_address_has_a_fixed_mac_address():
-    assert "--mac-address=02:70:0a:58:80:11" in settings_of(unit_of(f'{APP}options = ["--ip=10.88.128.17"]', "id")).podman
+    assert "--mac-address=02:70:0a:58:80:11" in arguments_of(unit_of(f'{APP}options = ["--ip=10.88.128.17"]', "id"))
 
 
 def test_a_container_in_the_network_of_another_never_runs_without_it():
     tunnel = APP.replace("services.app", "services.tunnel")
     unit = unit_of(f'{tunnel}{APP}network = "container:tunnel"', "id")
     assert "BindsTo=container-tunnel.service" in unit.splitlines()
-    assert [word for word in settings_of(unit).podman if word.startswith(("--net", "--host"))] == [
-        "--network=container:tunnel"
-    ]
+    assert [word for word in arguments_of(unit) if word.startswith(("--net", "--host"))] == ["--network=container:tunnel"]
     with pytest.raises(InventoryError, match='"tunnel" is not a container that moves with app'):
         unit_of(f'{APP}network = "container:tunnel"', "id")
 

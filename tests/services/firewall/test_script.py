@@ -95,7 +95,9 @@ class Node(ExitStack):
         [wiki] = (service for service in inventory.services if service.name == "wiki")
         unit = self.scripts.redirect(build_unit(wiki, wiki.container, "image").format()).replace("/usr/bin/podman", "podman")
         self.scripts.write("opt/picluster/bin/podman", "#!/bin/sh\n").chmod(0o755)
-        settings = self.scripts.write("settings", json.dumps(json.loads(input_of(unit)) | {"preparations": []}))
+        settings = self.scripts.write(
+            "settings", json.dumps(json.loads(input_of(unit)) | {"layer": None, "filled_folders": [], "pinned": []})
+        )
         self.run(f"INVOCATION_ID={invocation} {self.scripts.runtime} {command} wiki <{settings}")
 
     def observe(self):

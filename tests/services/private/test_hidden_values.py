@@ -18,6 +18,7 @@ from picluster.inventory.stored import StoredInventory, load_installed, read_ins
 from picluster.provision.secrets import open_secrets
 from picluster.provision.steps import Stamp, Write
 from picluster.provision.versions import stamp_name
+from picluster.runtime.rules.podman_arguments import build_arguments
 from picluster.runtime.system.private_values import reveal_settings
 from picluster.runtime.unit_settings import SETTING, format_settings_lines, replace_in_settings
 from picluster.services.containers.install import unit_path
@@ -106,11 +107,11 @@ def test_the_runtime_gets_every_value_back(example):
         f'--entrypoint=["start", "{MARK}-b"]',
         "--label=empty=",
     }
-    assert words <= {*web.podman}
-    assert web.podman[-3:] == ["serve", "--as", f"{MARK}-a"]
-    assert web.preparations[0][2] == example.find_service("notes-web").layer.settings
+    assert words <= {*build_arguments(web)}
+    assert web.command == ["serve", "--as", f"{MARK}-a"]
+    assert web.layer.digest == example.find_service("notes-web").layer.settings
     assert db.ready == db.health == ["ask", f"{MARK}-b"]
-    assert [word for word in box.podman if "TWICE" in word][-1] == f"--env=TWICE={MARK}-later"
+    assert [word for word in build_arguments(box) if "TWICE" in word][-1] == f"--env=TWICE={MARK}-later"
     assert HIDDEN not in repr((web, db, box))
 
 
@@ -149,7 +150,7 @@ def test_an_edited_value_is_an_update_that_recreates_only_its_container(example)
     versions = [change.version for change in update.changes["pi1"] if change.version]
     assert [service.name for service in list_recreated_services(versions)] == ["notes-web"]
     run_up(edition, example.nodes)
-    assert "--env=SFTP_USERS=other-e" in read_settings(example.nodes["pi2"], "notes-web", example.folder).podman
+    assert "--env=SFTP_USERS=other-e" in build_arguments(read_settings(example.nodes["pi2"], "notes-web", example.folder))
 
 
 def test_the_file_goes_with_the_last_value(example):

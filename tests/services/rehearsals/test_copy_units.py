@@ -6,7 +6,7 @@ from picluster.services.containers.install import build_unit
 from picluster.services.containers.option_reader import read_options
 from picluster.services.rehearsals.copy_settings import copy_service
 from picluster.services.rehearsals.copy_units import NAME, adapt_check_to_copy, build_unit_copy, confine_unit
-from tests.podman import settings_of
+from tests.podman import arguments_of
 
 HOME = Volume("home", "/srv/home", ("pi1",))
 
@@ -19,7 +19,7 @@ def test_a_container_gets_the_restored_data_and_nothing_else_of_the_node():
         ports=(Port(80, 8123),), volumes=(HOME,), container=container)  # fmt: skip
     copy = copy_service(service, NAME, "/spare", {"/media": Mount("/media", "/media", read_only=True)})
     text = confine_unit(build_unit(copy, copy.container, "abc")).format()
-    run = " ".join(settings_of(text).podman)
+    run = " ".join(arguments_of(text))
     assert "--volume=/spare/srv/home:/config " in run
     assert "--volume=/media:/media:ro " in run
     assert f"--name={NAME} " in run

@@ -93,10 +93,9 @@ def copy_layer(earlier: str, layers: str, key: str) -> None:
         folder.sync()
 
 
-def select_layer(container: NewContainer, unit_settings: str, podman_words: Sequence[str]) -> None:
+def select_layer(container: NewContainer, digest: str, environment_files: Sequence[str]) -> None:
     """Make `current` the layer of this image and these settings."""
-    files = (Path(word.partition("=")[2]) for word in podman_words if word.startswith("--env-file="))
-    settings = digest_settings(unit_settings, os.environb, map(Path.read_bytes, files))
+    settings = digest_settings(digest, os.environb, (Path(file).read_bytes() for file in environment_files))
     layers = container.pins / PIN
     current = f"{layers}/{CURRENT}"
     current_key = read_link(f"{current}/key")

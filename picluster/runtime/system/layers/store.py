@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Sequence
 from itertools import count
 
 from picluster.runtime.layer_places import ASIDE_PREFIX, ASIDE_TIME, IN_USE, ON_CARD, SET_ASIDE, TRIAL
@@ -12,14 +11,13 @@ from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import CURRENT
 from picluster.runtime.system.mounts.folders import find_folder, open_folder, read_link, remove_tree
 from picluster.runtime.system.notes import remove_file, say
+from picluster.runtime.unit_settings import Layer
 
 
-def locate_layers(name: str, preparations: Sequence[Sequence[str]]) -> str:
+def locate_layers(name: str, layer: Layer | None) -> str:
     """Return the folder of the container's layers. A unit of 0.7.0 names none."""
     card = f"{SET_ASIDE}{INSIDE}{name}"
-    if os.path.exists(f"{card}/{ON_CARD}"):
-        return card
-    return next((words[1] for words in preparations if words[0] == "layer" and words[1]), card)
+    return layer.folder if layer and layer.folder and not os.path.exists(f"{card}/{ON_CARD}") else card
 
 
 def begin_layer(layers: str, key: str) -> str:

@@ -17,6 +17,7 @@ from picluster.runtime.places import GATEWAY
 from picluster.runtime.rules.ports import UdpPorts
 from picluster.runtime.system.notes import read_text, say
 from picluster.runtime.system.programs import report_failure
+from picluster.runtime.unit_settings import Ports
 
 PORT_WAIT_S = 120
 # linux/netfilter/nfnetlink_conntrack.h, nf_conntrack_common.h
@@ -47,9 +48,9 @@ def await_port(port: int | str) -> int:
     return 0
 
 
-def add_gateway_address(podman_words: Sequence[str]) -> None:
+def add_gateway_address(published: Sequence[Ports]) -> None:
     """Podman binds a port at the containers' gateway before it has made their bridge."""
-    if any(word.startswith(f"--publish={GATEWAY}:") for word in podman_words):
+    if any(ports.at == GATEWAY for ports in published):
         with report_failure("the node does not get the gateway's address"):
             run("ip", "address", "replace", f"{GATEWAY}/32", "dev", "lo", "scope", "host")
 
