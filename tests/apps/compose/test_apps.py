@@ -21,7 +21,7 @@ from picluster.services.containers.podman_command import format_podman_options
 from picluster.services.containers.private_values import collect_all_values, load_revealed
 from picluster.services.install.service_files import read_service_files
 from tests.apps.compose.folder import HOME, converted
-from tests.podman import settings_of
+from tests.podman import arguments_of, settings_of
 
 APP = '[apps.news]\ncompose = "news/compose.yml"\naddress = "192.168.1.60"\nnodes = ["pi1", "pi2"]\n'
 NEWS = """\
@@ -113,7 +113,7 @@ def test_passwords_in_commands_and_labels_reach_neither_inventory_nor_unit(desk)
     [web] = inventory.services
     unit = format_container_unit(web, web.container, "id")
     assert not [word for word in ("sesame", "$b", "k3y") if word in text.decode() + unit]
-    assert settings_of(unit).podman[-4:] == ["id", *(f"${{PICLUSTER_WORD_{number}}}" for number in range(3))]
+    assert arguments_of(unit)[-4:] == ["id", *(f"${{PICLUSTER_WORD_{number}}}" for number in range(3))]
     assert 'PICLUSTER_WORD_2="sesame\\"\\$b"\n' in apps_of(inventory)["news"].secrets["news-web.words"]
 
 
