@@ -10,8 +10,9 @@ from picluster.controller.edits.holdings import EditSituation, Holdings
 from picluster.controller.edits.verdict import judge_edit, list_paths_to_measure
 from picluster.inventory import load
 from picluster.inventory.loader import load_for_nodes
+from picluster.runtime.unit_settings import UnitSettings
 from picluster.services.commands.container_images import open_container_images
-from picluster.services.containers.container_mounts import list_preparations, plan_container_mounts
+from picluster.services.containers.container_mounts import add_preparations, plan_container_mounts
 from tests.apps.compose.folder import HOME
 from tests.controller.edits.house import NAMES, PLACE
 from tests.support.tables import cases
@@ -49,8 +50,8 @@ def test_nothing_that_the_image_declares_stays_on_a_pi(tmp_path, more, nodes, ke
     mounts = plan_container_mounts(service, service.container, declared)
     volume = service.volumes[-1]
     assert (mounts.local, volume.nodes, volume.copy_s) == ((), nodes, keep_s)
-    adoption = ("adopt", f"{volume.path}/./data", "/var/lib/picluster-containers/vault/./data")
-    assert adoption in list_preparations(service, mounts, declared)
+    adoption = (f"{volume.path}/./data", "/var/lib/picluster-containers/vault/./data")
+    assert adoption in add_preparations(UnitSettings("id", "podman"), service, mounts, declared).adoptions
 
 
 @pytest.mark.parametrize(
