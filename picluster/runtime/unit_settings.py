@@ -5,11 +5,10 @@ change in one step with the unit. Installed units outlast an upgrade: a release 
 changes in `picluster.runtime.migrations`.
 """
 
-from __future__ import annotations
-
+# Without `from __future__ import annotations`: each start would have to compile the annotation of each field.
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from picluster.core.private_values import LAYER, Replacement
 
@@ -149,7 +148,7 @@ class UnitSettings(NamedTuple):
     def uses_host_network(self) -> bool:
         return "host" in self.networks
 
-    def extend_field(self, field: str, *items: object) -> UnitSettings:
+    def extend_field(self, field: str, *items: object) -> Self:
         changes: dict[str, Any] = {field: [*getattr(self, field), *items]}
         return self._replace(**changes)
 
