@@ -43,8 +43,7 @@ class CopyChecks:
         self._trusted_ns[volume.name] = self._node.now_ns()
 
     def get_peer_identity(self, volume: Volume) -> str:
-        """Return the data identity that was last seen on another current copy, or an empty string. A writer with 0.3.0
-        leaves the record and its own copy without an identity."""
+        """Return the data identity that was last seen on another current copy, or an empty string."""
         return self._identities.get(volume.name, "")
 
     def check(self, volume: Volume, record: Record, *, is_urgent: bool) -> tuple[Record, Holding]:
@@ -61,7 +60,7 @@ class CopyChecks:
         is_compared = volume.name in self._compared if is_urgent else self._compared.get(volume.name, False)
         copy_refusal = find_copy_refusal(node_name, record, local_holding, others)
         # The start of a copy that was marked stale is refused at once.
-        is_stale = node_name not in record.current and is_urgent and bool(local_holding.reached_position)
+        is_stale = node_name not in record.current and is_urgent and bool(local_holding.position)
         if (copy_refusal and not is_stale) or (not copy_refusal and not is_compared):
             others = {other: self._ask_for_holding(other, volume, record) for other in others}
             if any(holding and holding.is_open for holding in others.values()) and not is_urgent:
@@ -94,7 +93,7 @@ class CopyChecks:
     def ask_for_data(self, peer: str, volume: Volume) -> bool:
         """Return whether another node answers, and has data of the volume."""
         try:
-            return bool(self._node.call(peer, ListSnapshots(volume.name)).reached_position)
+            return bool(self._node.call(peer, ListSnapshots(volume.name)).position)
         except VolumeError:
             return False
 

@@ -66,18 +66,18 @@ class LastChanges:
         successor_holding = node.call(successor, ListSnapshots(volume.name))
         names = node.files.snapshots(volume)
         lineage = node.files.lineage(volume)
-        is_continued = successor_holding.reached_position in names and is_same_identity(
+        is_continued = successor_holding.position in names and is_same_identity(
             successor_holding.lineage.identity, lineage.identity
         )
         if not is_continued or not self.was_written_here(volume):
             return
         turn = node.files.turn(volume)
         name = node.files.snapshot(volume, turn)
-        if name != successor_holding.reached_position:
-            with closing(node.files.send(volume, name, successor_holding.reached_position)) as stream:
+        if name != successor_holding.position:
+            with closing(node.files.send(volume, name, successor_holding.position)) as stream:
                 node.call(
                     successor,
-                    TakeSnapshot(volume.name, turn, name, successor_holding.reached_position, lineage=lineage),
+                    TakeSnapshot(volume.name, turn, name, successor_holding.position, lineage=lineage),
                     stream,
                 )
             node.log(f"{volume.name}: {successor} takes over with the latest changes")

@@ -173,7 +173,7 @@ class DamageChecks:
         for peer in self._volume.nodes:
             if peer != self._node.name:
                 request = AskHealth(self._volume.name, verify and previous_health.get(peer, CopyHealth()).usable)
-                with suppress(VolumeError):  # it is silent, or of an earlier release
+                with suppress(VolumeError):  # it is silent
                     answers[peer] = self._node.call(peer, request)
         self._peer_health = answers
 

@@ -29,6 +29,7 @@ from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender, read_confirmed_times
 from picluster.volumes.daemon.volume_lease import LeaseState
+from picluster.volumes.migrations import choose_identity
 from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
 from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_loss_within_keep, is_same_identity
@@ -111,9 +112,8 @@ class SnapshotCopies:
             if last_sender is not None and last_sender.reopen():
                 return f"turn {record.turn}, {self._mount(volume, last_sender)}"
             inherited_times = read_confirmed_times(node, volume, record)
-            record = replace(
-                record, identity=record.identity or local_holding.lineage.identity or self._checks.get_peer_identity(volume)
-            )
+            identities = (record.identity, local_holding.lineage.identity, self._checks.get_peer_identity(volume))
+            record = replace(record, identity=choose_identity(*identities))
             writer = self._record.begin(volume, record, node.files.turn(volume))
             lineage = local_holding.lineage.continue_from(local_holding.position, writer.identity, record.turn)
             node.files.note_lineage(volume, lineage)

@@ -264,17 +264,17 @@ class SnapshotRounds:
                 turn,
                 name,
                 parent or "",
-                peer_holding.protocol > 0,
+                is_packed=True,
                 lineage=self._lineage,
                 may_spool=parent == base,
                 used_bytes=used_bytes,
             )
             with closing(node.files.send(volume, name, parent)) as stream:
                 pieces = self._track_progress(stream, copy, lambda: node.files.estimate_send_bytes(volume, name, parent))
-                peer_holding = node.call(peer, request, pack_pieces(pieces) if request.is_packed else pieces)
+                peer_holding = node.call(peer, request, pack_pieces(pieces))
         if name not in peer_holding.have:
             raise VolumeError(f"{peer} has not kept the snapshot {name}")
-        copy.base = peer_holding.applied_snapshots[-1] if peer_holding.protocol else ""
+        copy.base = peer_holding.applied_snapshots[-1]
         copy.snapshot = name
         copy.confirmed_ns = taken_ns
 

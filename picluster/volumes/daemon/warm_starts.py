@@ -139,7 +139,7 @@ class WarmStarts:
         for peer in self._list_peers(service):
             if self._sent_ns.get((service, peer), long_ago_ns) <= long_ago_ns and (content := self._lists.load(service)):
                 pieces = (content[offset : offset + PIECE_BYTES] for offset in range(0, len(content), PIECE_BYTES))
-                with suppress(VolumeError):  # it is off, or of release 0.2.0
+                with suppress(VolumeError):  # it is off
                     self._node.call(peer, TakeStartList(volume, service), pieces)
                     self._sent_ns[service, peer] = now_ns
 

@@ -76,7 +76,7 @@ class Program:
     number: int = 0
     images: tuple[str, ...] = ()
     replaces: frozenset[str] | None = frozenset()
-    """The digests of the versions in whose place it was installed. None: any earlier one, since 0.4.0 did not note them."""
+    """The digests of the versions in whose place it was installed. None: any earlier one."""
 
 
 class Verdict(Enum):

@@ -6,7 +6,7 @@ The record names nodes, but a node may get a new card, or the image of an old on
     its position     the name of the newest snapshot whose data it has (`picluster.volumes.rules.snapshots`)
     its ancestors    the positions from which the last turns continued
 
-An empty identity is that of 0.3.0 or earlier, and equals any other.
+A copy that has no identity yet has an empty one, which equals any other.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.volumes.migrations import continues_without_ancestors
 from picluster.volumes.rules.record import Record, epoch_of
 from picluster.volumes.rules.snapshots import is_before, sort_snapshot_names, turn_of
 
@@ -56,9 +57,9 @@ class Lineage:
         """Return whether the snapshot `newest`, which arrives as a difference to `parent`, continues the snapshot `name`.
 
         A parent is merely a snapshot that both nodes have: it may be abandoned, or have reached the sender after its turn
-        began. It counts only if there are no ancestors, as from 0.3.0.
+        began.
         """
-        return self.includes(name, newest) or (name == parent and not self.ancestors)
+        return self.includes(name, newest) or continues_without_ancestors(self.ancestors, name, parent)
 
 
 @frozen_dataclass
@@ -71,13 +72,13 @@ class Holding:
     """The newest snapshot whose data the node has; empty if it has no data."""
     lineage: Lineage = Lineage()
     is_open: bool = False
-    """Whether a service uses it there. Replicators of 0.5.0 do not tell."""
+    """Whether a service uses it there."""
     spooled: str = ""
     """The last of its snapshots, if that is only in its spool. The next difference should rest on the one before."""
     bases: tuple[str, ...] = ()
     """The snapshots that the node keeps only for the spools of other nodes."""
     protocol: int = 0
-    """The node's protocol version. From 1 on, it has a spool and takes packed streams. Replicators of 0.5.0 do not tell."""
+    """Only a sender with 0.9.0 reads this: without a 1, it neither packs its streams nor lets them be spooled."""
 
     @property
     def applied_snapshots(self) -> tuple[str, ...]:
@@ -88,12 +89,6 @@ class Holding:
     def snapshots_without_bases(self) -> tuple[str, ...]:
         """The node's snapshots, except the spool bases, which are older than what the copies have confirmed."""
         return tuple(name for name in self.have if name not in self.bases)
-
-    @property
-    def reached_position(self) -> str:
-        """The node's position, or else its newest snapshot, since 0.3.0 tells only the snapshots. It is empty without
-        data."""
-        return self.position or "".join(self.have[-1:])
 
 
 class Obstacle(Enum):
@@ -162,9 +157,7 @@ def find_copy_refusal(
         )
         return Refusal(Obstacle.ELSEWHERE, nodes_ahead) if nodes_ahead else None
     holdings = sorted({node: local_holding, **others}.items())
-    node_by_position = {
-        holding.reached_position: other for other, holding in holdings if holding and holding.reached_position
-    }
+    node_by_position = {holding.position: other for other, holding in holdings if holding and holding.position}
     if not record.had_data and not node_by_position:
         return None if node in record.current else Refusal(Obstacle.ELSEWHERE, record.current)
     if up_to_date:
@@ -172,7 +165,7 @@ def find_copy_refusal(
     silent_nodes = tuple(other for other, holding in others.items() if holding is None)
     if silent_current_nodes := tuple(other for other in silent_nodes if other in current_holdings):
         return Refusal(
-            Obstacle.SILENT if node in record.current and not local_holding.reached_position else Obstacle.ELSEWHERE,
+            Obstacle.SILENT if node in record.current and not local_holding.position else Obstacle.ELSEWHERE,
             silent_current_nodes,
         )
     former_nodes = tuple(other for other in record.current if other != node and other not in others)  # not in the inventory
@@ -191,7 +184,7 @@ def _is_behind(local: Holding, other: Holding, is_last_writer: bool) -> bool:
     A writer has everything that it has sent, and keeps the snapshot that a current copy has confirmed last. The record may
     name a node whose start has failed, so the data tells too: only its writer has a position that is no snapshot yet.
     """
-    position = local.reached_position
+    position = local.position
     snapshots = other.snapshots_without_bases
     written_turn = 0 if position in local.have else turn_of(position)
     sent_from_here = (name for name in snapshots if is_last_writer or turn_of(name) == written_turn)
@@ -200,5 +193,5 @@ def _is_behind(local: Holding, other: Holding, is_last_writer: bool) -> bool:
 
 def _has_recorded_data(holding: Holding, record: Record) -> bool:
     """Return whether a node has the data that the record promises of a current copy."""
-    is_recent = bool(holding.reached_position) and not is_before(holding.reached_position, record.floor)
+    is_recent = bool(holding.position) and not is_before(holding.position, record.floor)
     return is_recent and is_same_identity(holding.lineage.identity, record.identity)

@@ -1,6 +1,6 @@
 """The requests between the replicators of two nodes, and their answers: a JSON object each.
 
-The names of the fields and the values of `do` are part of the format, which replicators of 0.2.0 read too.
+The names of the fields and the values of `do` are part of the format, which the previous release reads too.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Recorded:
 
 
 Snapshots = Holding
-"""What a node has. Replicators of 0.3.0 tell only the names."""
+"""What a node has."""
 
 
 @frozen_dataclass
@@ -96,8 +96,7 @@ class OfferSnapshot(Request[Snapshots]):
     name: str
     lineage: Lineage = field(default=Lineage(), kw_only=True)
     may_spool: bool = field(default=False, kw_only=True)
-    """Whether the receiver may spool the snapshot; otherwise it first applies its spool. Replicators of 0.5.0 neither send
-    nor read this."""
+    """Whether the receiver may spool the snapshot; otherwise it first applies its spool."""
     used_bytes: int = field(default=0, kw_only=True)
     """The space that the volume uses on the sender, in an offer after a failed round; otherwise 0."""
 
@@ -114,21 +113,21 @@ class TakeSnapshot(OfferSnapshot):
 
 @dataclass(frozen=True)
 class NotePause(Request[Noted]):
-    """This holder has paused its services. Replicators of 0.5.0 refuse it."""
+    """This holder has paused its services."""
 
     holder: str
 
 
 @dataclass(frozen=True)
 class NoteLastChanges(Request[Noted]):
-    """This writer has lost its lease, and may have more than the receiver. Replicators of 0.5.0 refuse it."""
+    """This writer has lost its lease, and may have more than the receiver."""
 
     writer: str
 
 
 @dataclass(frozen=True)
 class SendLastChanges(Request[Noted]):
-    """Asks the last writer to send its last changes to `heir`, which has the lease now. Replicators of 0.5.0 refuse it."""
+    """Asks the last writer to send its last changes to `heir`, which has the lease now."""
 
     heir: str
 
@@ -145,14 +144,14 @@ class DiscardData(Request[Accepted]):
 
 @dataclass(frozen=True)
 class TakeStartList(Request[Noted]):
-    """The list of the files that this service reads at its start follows. Replicators of 0.2.0 refuse it."""
+    """The list of the files that this service reads at its start follows."""
 
     service: str
 
 
 @dataclass(frozen=True)
 class AskHealth(Request[CopyHealth]):
-    """Asks for the health of the receiver's copy. Replicators of 0.3.0 refuse it."""
+    """Asks for the health of the receiver's copy."""
 
     verify: bool = False
     """Whether the node is to check its copy, unless it has just done that."""
@@ -160,19 +159,19 @@ class AskHealth(Request[CopyHealth]):
 
 @dataclass(frozen=True)
 class DigestBlock(Request[Digest]):
-    """Asks for the digest of one block of a mirror's file. Replicators of 0.3.0 refuse it."""
+    """Asks for the digest of one block of a mirror's file."""
 
     block: int
 
 
 @dataclass(frozen=True)
 class AskBlank(Request[Blank]):
-    """Asks whether the receiver has nothing of the volume. Replicators of 0.7.0 refuse it."""
+    """Asks whether the receiver has nothing of the volume."""
 
 
 @dataclass(frozen=True)
 class AskRoom(Request[Room]):
-    """Asks for the free space of the receiver's copy. Replicators of 0.8.0 refuse it."""
+    """Asks for the free space of the receiver's copy."""
 
 
 KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {

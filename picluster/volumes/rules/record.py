@@ -29,6 +29,7 @@ from typing import Any
 from picluster.core.majority import is_majority
 from picluster.errors import NewVolumeWaitsError, VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
+from picluster.volumes.migrations import was_opened_without_identity
 from picluster.volumes.rules.snapshots import turn_of
 
 TURNS_OF_AN_EPOCH = 1_000_000
@@ -56,15 +57,15 @@ class Record:
     current: tuple[str, ...] = ()
     """The nodes whose copy is current."""
     identity: str = ""
-    """The identity of the data (`picluster.volumes.rules.lineage`); empty if the writer had 0.3.0 or earlier."""
+    """The identity of the data (`picluster.volumes.rules.lineage`); empty if it has none yet."""
     floor: str = ""
     """The name of a snapshot. Every current copy has reached it, so a node with less has an old card."""
 
     @property
     def had_data(self) -> bool:
-        """Whether the volume has ever had data. It is False for a new volume, also if its first start has failed; records of
-        0.3.0 tell that only in the first turn."""
-        return bool(self.floor) or self.count > 1 or len(self.current) > 1 or (self.turn > 1 and not self.identity)
+        """Whether the volume has ever had data. It is False for a new volume, also if its first start has failed."""
+        has_progressed = bool(self.floor) or self.count > 1 or len(self.current) > 1
+        return has_progressed or was_opened_without_identity(self.turn, self.identity)
 
     @property
     def position(self) -> str:
@@ -73,8 +74,8 @@ class Record:
         return f"{self.turn}-{self.count}"
 
     def plain(self) -> list[Any]:
-        """Return the record as a JSON list for files and messages. Voters of 0.3.0 take exactly four values, and keep the
-        third whatever it is."""
+        """Return the record as a JSON list for files and messages. It has exactly four values, of which the third
+        joins three fields."""
         return [self.turn, self.count, f"{self.writer} {self.identity} {self.floor}".rstrip(), list(self.current)]
 
 

@@ -132,7 +132,7 @@ class VolumeFiles:
         return sort_snapshot_names([next_snapshot_name(names, turn), *moved_positions])[-1]
 
     def lineage(self, volume: Volume) -> Lineage:
-        """Return the stored identity and ancestors of this node's copy. They are empty for a copy of 0.3.0 or earlier."""
+        """Return the stored identity and ancestors of this node's copy. They are empty if none are stored."""
         try:
             return from_plain(Lineage, json.loads(os.getxattr(self._get_mount_point(volume), LINEAGE)))
         except OSError as error:

@@ -64,8 +64,7 @@ class WriteGuard:
                 self._log(f"{volume.path} stays writable while {volume.name} is closed: {error.strerror}")
 
     def end(self) -> None:
-        """Make all protected folders writable again, and protect no more. The next replicator may have other volumes, or be
-        of a release that knows nothing of the flag."""
+        """Make all protected folders writable again, and protect no more. The next replicator may have other volumes."""
         with self._lock:
             self._has_ended = True
             try:

@@ -297,7 +297,7 @@ def test_no_walk_of_planned_moves_loses_a_write(seed, monkeypatch):
     assert moves
 
 
-def test_the_messages_are_those_of_0_2_0():
+def test_the_messages_keep_their_format():
     record = Record(3, 1, "pi1", ("pi1", "pi2"))
     assert by_wire(messages.WriteRecord("diary", record)) == {
         "do": "write",
@@ -307,7 +307,6 @@ def test_the_messages_are_those_of_0_2_0():
     take = {"do": "take", "volume": "diary", "turn": 3, "name": "3-2", "parent": "3-1"}
     assert by_wire(messages.read_request(take)).items() > take.items()
     assert by_wire(messages.Snapshots(("3-1",)))["have"] == ["3-1"]
-    assert messages.read_answer(messages.ListSnapshots("diary"), {"have": ["3-1"]}).reached_position == "3-1"
     for wrong in ({"do": "unknown"}, {"do": "take", "volume": "diary"}, {"do": "write", "volume": "diary", "record": 3}):
         with pytest.raises(VolumeError):
             messages.read_request(wrong)

@@ -7,7 +7,6 @@ import pytest
 
 from picluster.core.measures import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
-from picluster.volumes.rules.messages import OfferSnapshot, Snapshots
 from tests.volumes.daemon.house import Disk
 from tests.volumes.daemon.simulation import World
 
@@ -114,21 +113,6 @@ def test_no_node_needs_a_whole_copy_after_a_takeover(seconds):
     home.play(10)
     assert home.is_copied()
     assert home.disks["pi2"].whole_copies == 0
-
-
-def test_a_successor_of_0_5_0_gets_plain_streams_on_its_newest_snapshot():
-    class Mixed(World):
-        def call(self, sender, to, request, pieces=()):
-            if not isinstance(request, OfferSnapshot):
-                return super().call(sender, to, request, pieces)
-            assert not request.may_spool
-            assert not getattr(request, "is_packed", False)
-            return Snapshots(super().call(sender, to, request, pieces).have)
-
-    home = Home(keep_s=10, kind=Mixed)
-    home.play(60, write_every_s=10)
-    assert home.is_copied()
-    assert home.disks["pi1"].whole_copies == len(home.disks["pi1"].copies) == 1
 
 
 def test_a_damaged_spool_is_sent_again_or_needs_the_consent_of_the_owner():

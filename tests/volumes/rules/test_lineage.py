@@ -42,7 +42,7 @@ COPIES = {
     "another identity": (BOTH, FOREIGN, [GOOD], elsewhere("pi2")),
     "another identity, and the writer is off": (BOTH, FOREIGN, [OFF], elsewhere("pi2")),
     "another identity is not ahead": (BOTH, GOOD, [FOREIGN], None),
-    "a copy of 0.3.0 has only snapshots": (BOTH, Holding(("3-1", "3-7")), [OFF], None),
+    "a copy of 0.3.0 has no lineage": (BOTH, Holding(("3-1", "3-7"), "3-7"), [OFF], None),
     "a record of 0.3.0 has no identity": (replace(BOTH, identity="", floor=""), FOREIGN, [OFF], None),
     "a record of 0.3.0 and a new card": (replace(BOTH, identity="", floor=""), BLANK, [GOOD], elsewhere("pi2")),
     "the position counts before the snapshots": (BOTH, replace(GOOD, position="3-4"), [GOOD], elsewhere("pi2")),

@@ -71,7 +71,7 @@ def test_a_holder_overtakes_only_a_turn_in_which_the_volume_was_not_used(met, is
     assert (writer.prepare_record(("pi1",)) > met) is is_overtaken
 
 
-def test_voters_of_0_3_0_can_keep_identity_and_floor():
+def test_identity_and_floor_are_stored_with_the_writer():
     record = Record(3, 2, "pi1", NODES, "3f9a", "3-17")
     assert record.plain() == [3, 2, "pi1 3f9a 3-17", ["pi1", "pi2"]]
     assert read_record(record.plain()) == record
