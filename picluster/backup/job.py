@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
 from picluster.backup.job_dependencies import JobDependencies, Message
+from picluster.backup.migrations import count_listed_files
 from picluster.backup.places import DOWNLOAD_FOLDER
 from picluster.backup.repository import TAG, build_forget_arguments
 from picluster.backup.versions import (
@@ -227,23 +228,14 @@ class BackupJob:
         return stamps.stamp_content(service, volume, content, earlier_versions) if stamps else content
 
     def _fill_in_last_contents(self, versions: Sequence[Version]) -> Sequence[Version]:
-        """Return the versions, with the files of the last one counted now if it is from before 0.4.0, which stored no
-        counts."""
+        """Return the versions, with the files of the last one counted now if it has no counts."""
         if not versions or versions[-1].contents:
             return versions
         with suppress(BackupError):  # a damaged version must not keep a new one from being made
-            return [*versions[:-1], replace(versions[-1], contents=self.count_contents(versions[-1]))]
+            last = versions[-1]
+            counts = count_listed_files(last.data_paths, self._dependencies.restic.stream_json_lines("ls", last.id))
+            return [*versions[:-1], replace(last, contents=tuple(VolumeContent(*count) for count in counts))]
         return versions
-
-    def count_contents(self, version: Version) -> tuple[VolumeContent, ...]:
-        """Count the files and bytes of each volume in a version, by listing it in the repository. Raises BackupError."""
-        sums_by_path = {path: [0, 0] for path in version.data_paths}
-        for entry in self._dependencies.restic.stream_json_lines("ls", version.id):
-            for path, sums in sums_by_path.items():
-                if entry.get("path", "").startswith(f"{path}/") and entry["type"] != "dir":
-                    sums[0] += 1
-                    sums[1] += entry.get("size", 0)
-        return tuple(VolumeContent(path, files, size) for path, (files, size) in sums_by_path.items())
 
     def _repeat_backup_while_paused(
         self, service: Service, paths: Sequence[str], arguments: Sequence[str], number: int

@@ -1,4 +1,4 @@
-"""What the controller asks of a node about backups, and the answers. Only this module knows what earlier releases lack.
+"""What the controller asks of a node about backups, and the answers.
 
 systemd runs the work there, so it is completed if the connection is lost.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field
-from datetime import datetime
 from typing import Any, TypeVar
 
 from picluster.backup.versions import Record, Version
@@ -32,26 +31,17 @@ class BackupListing:
     versions: tuple[Version, ...] = ()
     records: Mapping[str, Record] = field(default_factory=dict)
     damage: tuple[str, ...] = ()
-    knows_ids: bool = False
-    """The node has 0.5.0 or later, and so takes `--id` and `--any-version`."""
-    knows_then_start: bool = False
-    """Whether the node's release takes `--then-start`."""
 
 
 def read_backup_listing(answer: Mapping[str, Any]) -> BackupListing:
-    """Read what `backup --list --here --json` of any release prints.
-
-    `answer` is the parsed JSON. Fields that older releases lack get defaults.
-    """
+    """Read what `backup --list --here --json` prints. `answer` is the parsed JSON."""
     return BackupListing(
         here=tuple(answer["here"]),
-        able=tuple(answer.get("able", answer["here"])),
-        former=tuple(answer.get("former", ())),
+        able=tuple(answer["able"]),
+        former=tuple(answer["former"]),
         versions=tuple(from_plain(Version, version) for version in answer["versions"]),
         records={name: from_plain(Record, record) for name, record in answer["records"].items()},
-        damage=tuple(answer.get("damage", ())),
-        knows_ids=bool(answer.get("knows_ids")),
-        knows_then_start="able" in answer,
+        damage=tuple(answer["damage"]),
     )
 
 
@@ -122,7 +112,7 @@ class BackUp(BackupRequest[BackupReport]):
     def read(self, reply: Reply) -> BackupReport:
         """Parse a node's reply into the results of its backups."""
         answer = reply.require_result()
-        return BackupReport(answer["results"], answer.get("not_backed_up", {}), tuple(answer.get("damage", ())))
+        return BackupReport(answer["results"], answer["not_backed_up"], tuple(answer["damage"]))
 
 
 class TakeRepairStep(BackupRequest[RepairReport]):
@@ -139,18 +129,11 @@ class TakeRepairStep(BackupRequest[RepairReport]):
 
 
 class VersionRequest(BackupRequest[RestoreReport]):
-    """A request about one version. `listing` is that of the node which gets it, and tells what its release understands."""
+    """A request about one version."""
 
     service: str
     version: Version
-    listing: BackupListing
     also: bool = False
-
-    def name_version(self) -> tuple[str, str]:
-        """Return the option that selects the version. Up to 0.4.0, that is its time to the millisecond."""
-        if self.listing.knows_ids:
-            return "--id", self.version.id
-        return "--at", datetime.fromtimestamp(self.version.time_s + 1.5e-3).astimezone().isoformat(timespec="milliseconds")
 
     def read(self, reply: Reply) -> RestoreReport:
         """Parse a node's reply into its report of the restore or rehearsal."""
@@ -161,7 +144,7 @@ class VersionRequest(BackupRequest[RestoreReport]):
 class RehearseRestore(VersionRequest):
     def arguments(self) -> tuple[str, ...]:
         """Return the command line that rehearses the restore of this version on a node."""
-        return _add_node_options("rehearse", self.service, *self.name_version(), also=self.also)
+        return _add_node_options("rehearse", self.service, "--id", self.version.id, also=self.also)
 
 
 class RestoreVersion(VersionRequest):
@@ -179,12 +162,12 @@ class RestoreVersion(VersionRequest):
 
     def arguments(self) -> tuple[str, ...]:
         """Return the command line that restores or extracts this version on a node, without asking."""
-        options = [*self.name_version(), *(f"--into={path}={volume}" for path, volume in self.into)]
+        options = ["--id", self.version.id, *(f"--into={path}={volume}" for path, volume in self.into)]
         if self.source:
             options.append(f"--from={self.source}")
         if self.folder:
             options.append(f"--to={self.folder}")
-        if self.any_version and self.listing.knows_ids:
+        if self.any_version:
             options.append("--any-version")
         if self.then_start:
             options.append("--then-start")

@@ -13,6 +13,7 @@ from datetime import datetime
 from typing import Any
 from urllib.parse import quote, unquote
 
+from picluster.backup.migrations import place_unnumbered_versions
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.repository import TAG, UNDO_DAYS
 from picluster.core.frozen import frozen_dataclass
@@ -34,7 +35,7 @@ class VolumeContent:
     begun_anew: bool = False
     """Whether the versions before have data of another identity."""
     position: str = ""
-    """The position, as in `picluster.volumes.rules.admission.Stamp`. This field and the next two are empty before 0.5.0."""
+    """The position, as in `picluster.volumes.rules.admission.Stamp`. This field and the next two are empty if unknown."""
     images: tuple[str, ...] = ()
     """The container images of the service's version that wrote the data."""
     earlier_images: tuple[str, ...] = ()
@@ -52,10 +53,10 @@ class Version:
     before_restore: bool = False
     """Whether this version has the data that a restore replaced."""
     number: int = 0
-    """Counts the versions of the service; 0 for those of 0.2.0."""
+    """Counts the versions of the service; 0 if it has no number."""
     wrong_date: bool = False
     contents: tuple[VolumeContent, ...] = ()
-    """One entry for each volume. Versions from before 0.4.0 have none."""
+    """One entry for each volume, or none if they were not counted."""
     incomplete: bool = False
     """Whether it lacks files that could not be read."""
     damaged: bool = False
@@ -210,24 +211,10 @@ def order_versions(versions: Iterable[Version], now_s: float) -> tuple[Version, 
         count, past_count, run = max(extendable_runs, key=lambda run: run[:2])
         runs.append((count + 1, past_count + (version.time_s <= now_s + CLOCK_TOLERANCE_S), (*run, version)))
     believed_ids = {version.id for version in max(runs, key=lambda run: run[:2])[2]}
-    unnumbered_times_s = [
-        version.time_s for version in by_number if not version.number and version.time_s <= now_s + CLOCK_TOLERANCE_S
-    ]
-    keyed_versions = []
-    last_s = 0.0
-    for version in by_number:
-        has_wrong_date = version.time_s > now_s + CLOCK_TOLERANCE_S or (
-            version.number > 0 and version.id not in believed_ids
-        )
-        if not version.number:
-            keyed_versions.append((0.0 if has_wrong_date else version.time_s, replace(version, wrong_date=has_wrong_date)))
-            continue
-        # Numbers that begin above 1 have counted versions of 0.2.0: they are not older than all of these.
-        is_too_early = numbered[0].number > 1 and bool(unnumbered_times_s) and version.time_s < unnumbered_times_s[0]
-        has_wrong_date = has_wrong_date or is_too_early
-        last_s = max(last_s, *unnumbered_times_s[-1:], 0.0) if has_wrong_date else version.time_s
-        keyed_versions.append((last_s, replace(version, wrong_date=has_wrong_date)))
-    return tuple(version for _, version in sorted(keyed_versions, key=lambda pair: pair[0]))
+    wrong_ids = {version.id for version in numbered} - believed_ids
+    wrong_ids |= {version.id for version in by_number if version.time_s > now_s + CLOCK_TOLERANCE_S}
+    placed = place_unnumbered_versions([(version, version.id in wrong_ids) for version in by_number])
+    return tuple(replace(version, wrong_date=has_wrong_date) for version, has_wrong_date in placed)
 
 
 def count_postdated_versions(versions: Sequence[Version]) -> int:
@@ -275,11 +262,8 @@ def find_version(versions: Iterable[Version], service: str, until_s: float | Non
         raise BackupError(f"{problem}. See picluster backup {service} --list")
     candidates = service_versions
     if until_s is not None:
-        exact_matches = [
-            version for version in service_versions if 0 <= until_s - version.time_s < 2e-3
-        ]  # as a controller of 0.4.0 names one
         earlier_versions = [version for version in service_versions if version.time_s <= until_s]
-        candidates = exact_matches or [version for version in earlier_versions if not version.wrong_date] or earlier_versions
+        candidates = [version for version in earlier_versions if not version.wrong_date] or earlier_versions
     if candidates:
         return candidates[-1]
     if not service_versions:

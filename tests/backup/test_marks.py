@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.backup.commands.backup import describe_backup_list, summarise_listings
-from picluster.backup.commands.chosen_version import VersionChoice, parse_latest_time, select_version
+from picluster.backup.commands.chosen_version import VersionChoice, select_version
 from picluster.backup.commands.restore import build_restore_question
-from picluster.backup.requests import BackupListing, RestoreVersion, read_backup_listing
+from picluster.backup.requests import read_backup_listing
 from picluster.backup.restoring import choose_target_volumes
 from picluster.backup.versions import COMPARED_S, Version, VolumeContent, find_protected_ids, flag_possible_loss
 from picluster.core.conditions.reasons import Code, Reason
@@ -185,15 +185,10 @@ def test_an_emptied_volume_is_marked_also_after_a_version_of_an_earlier_release(
         default(versions)
     assert f"--id {old.short_id}" in str(refused.value)
     for version in (old, empty):
-        assert (
-            default(versions, id_start=RestoreVersion("home", version, BackupListing(knows_ids=True)).name_version()[1])
-            == version
-        )
-        _, moment = RestoreVersion("home", version, BackupListing()).name_version()
-        assert default(versions, parse_latest_time(moment)) == version, "a node with 0.4.0 gets a time"
+        assert default(versions, id_start=version.id) == version
     with pytest.raises(BackupError, match="no version of home has the ID ffff"):
         default(versions, id_start="ffff")
-    answer = {"here": ["home"], "versions": to_plain(versions), "records": {}}
+    answer = {"here": ["home"], "able": [], "former": [], "versions": to_plain(versions), "records": {}, "damage": []}
     lines = [
         line[:14] + line[30:] for line in describe_backup_list(summarise_listings({"pi1": read_backup_listing(answer)}))
     ][1:]

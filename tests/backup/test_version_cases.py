@@ -91,7 +91,7 @@ def test_which_versions_stay_whatever_their_dates_say(versions, days, kept):
 
 
 @pytest.mark.parametrize(
-    ("at_day", "day"), [(None, -1), (-1, -1), (-1 - 0.5 / DAY_S, -2), (-2.5, -3), (900, 900), (901, -1), (-9, -900)]
+    ("at_day", "day"), [(None, -1), (-1, -1), (-1 - 0.5 / DAY_S, -2), (-2.5, -3), (901, -1), (-9, -900)]
 )
 def test_which_version_a_restore_takes(at_day, day):
     assert rules.find_version(made(-3, 900, -2, -900, -1), "wiki", at_day and NOW_S + at_day * DAY_S).id == str(day)

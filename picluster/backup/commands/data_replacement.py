@@ -115,7 +115,6 @@ class DataReplacement:
         """
         node = self._node
         service = self._service
-        node.data.guard_starts(service)
         for volume in service.volumes:
             if volume.is_copied:
                 node.data.check_place(volume)
@@ -157,9 +156,7 @@ class DataReplacement:
         """Nodes that have lost contact with this one end the stop, and start the service on their own copy."""
         if not any(self._node.list_local_services([self._service.name]) for _ in self._agent.make_wait(LATE_LEASE_S)):
             app = self._service.app_name
-            raise BackupError(
-                f"{app} has left {self._node.name} during its restore. Run picluster restore {app} again"
-            )
+            raise BackupError(f"{app} has left {self._node.name} during its restore. Run picluster restore {app} again")
 
     def _read_layer_keys(self) -> dict[str, str]:
         with suppress(OSError):  # damaged data needs its restore most

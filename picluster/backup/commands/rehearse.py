@@ -54,8 +54,8 @@ def rehearse_over_ssh(inventory_path: Path | None, choice: VersionChoice, *, as_
 
     with connect_to_data_nodes(inventory_path, [choice.service]) as data_nodes:
         choice = choice.resolve_app(data_nodes.inventory)
-        node_name, version, listings = choose_node_and_version(data_nodes, choice)
-        report = data_nodes.ask_node(RehearseRestore(choice.service, version, listings[node_name], choice.also), node_name)
+        node_name, version, _ = choose_node_and_version(data_nodes, choice)
+        report = data_nodes.ask_node(RehearseRestore(choice.service, version, choice.also), node_name)
     show_lines(
         json.dumps(report.as_json) if as_json else f"{'✓' if report.is_well else '✗'} {report.text}", verbatim=as_json
     )

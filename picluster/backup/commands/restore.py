@@ -124,7 +124,6 @@ def restore_over_ssh(
         request = RestoreVersion(
             service.name if service else choice.service,
             version,
-            listings[node_name],
             also=choice.also,
             source=choice.source,
             into=tuple(destination.volumes.items()),
@@ -194,8 +193,7 @@ def hold_service_on_node(
     view = get_service_view(snapshot, service.name)
     is_in_recovery = view.stopped_for is not None and view.stopped_for.identity == agents.identity
     identity = "" if node in list_older_nodes(snapshot) else agents.identity
-    can_restart = node in listings and listings[node].knows_then_start
-    if view.runs_on or not service.address or not service.moving_volumes or not can_restart:
+    if view.runs_on or not service.address or not service.moving_volumes or node not in listings:
         yield identity if is_in_recovery else "", False
         return
     with OwnedStop(agents, "restore", Purpose.USE_DATA) as stop:

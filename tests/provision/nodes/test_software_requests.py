@@ -1,4 +1,4 @@
-"""The words of requests to the installed software are a format: nodes of earlier releases have to understand them."""
+"""The words of requests to the installed software are a format: nodes of the previous release have to understand them."""
 
 from dataclasses import replace
 
@@ -6,12 +6,10 @@ import pytest
 
 from picluster.backup.requests import (
     BackUp,
-    BackupListing,
     ListBackups,
     RehearseRestore,
     RestoreVersion,
     TakeRepairStep,
-    read_backup_listing,
 )
 from picluster.backup.versions import Version
 from picluster.cli.command_line import parse_line
@@ -21,8 +19,7 @@ from picluster.volumes.kept_requests import ListReplacedByRestores
 from picluster.volumes.node_requests import GiveUpNewerData, RelayVolumesCommand
 
 VERSION = Version("3fa9", "wiki", 1_700_000_000.0, ("/srv/wiki",))
-TODAY = BackupListing(knows_ids=True)
-RESTORE = RestoreVersion("wiki", VERSION, TODAY)
+RESTORE = RestoreVersion("wiki", VERSION)
 
 
 @pytest.mark.parametrize(
@@ -33,7 +30,7 @@ RESTORE = RestoreVersion("wiki", VERSION, TODAY)
         (BackUp(), "backup --here --json"),
         (BackUp(["wiki"], new_repository=True), "backup wiki --new-repository --here --json"),
         (TakeRepairStep("judge"), "backup --repair --step=judge --here --json"),
-        (RehearseRestore("wiki", VERSION, TODAY, also=True), "rehearse wiki --id 3fa9 --also --here --json"),
+        (RehearseRestore("wiki", VERSION, also=True), "rehearse wiki --id 3fa9 --also --here --json"),
         (RESTORE, "restore wiki --id 3fa9 --yes --here --json"),
         (replace(RESTORE, source="old", folder="/x"), "restore wiki --id 3fa9 --from=old --to=/x --yes --here --json"),
         (
@@ -51,10 +48,3 @@ def test_a_node_takes_the_words_and_answers_only_questions_without_a_password(wa
     assert [verb, *words] == line.split()
     parse_line(verb, words)
     assert is_allowed(wanted.arguments()) is wanted.only_reads()
-
-
-def test_a_node_of_an_early_release_gets_no_option_that_it_lacks():
-    listing = read_backup_listing({"here": ["wiki"], "versions": [], "records": {}})
-    assert (listing.able, listing.knows_then_start) == (("wiki",), False)
-    words = RestoreVersion("wiki", VERSION, listing, any_version=True).arguments()
-    assert [word for word in words if word.startswith("--")] == ["--at", "--yes", "--here", "--json"]

@@ -14,7 +14,7 @@ from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import StartService
 from picluster.backup.commands.over_ssh import open_data_nodes, relist_backups
 from picluster.backup.commands.restore import restore_on_node
-from picluster.backup.requests import BackupListing, ListBackups, RestoreVersion
+from picluster.backup.requests import ListBackups, RestoreVersion
 from picluster.backup.restoring import choose_target_volumes
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
@@ -233,9 +233,7 @@ class Recovery:
                 listing = backups.ask(ListBackups([service.name], is_in_second_place), backups.select_nodes([node]))[0]
                 if node not in listing or service.name in listing[node].able:
                     break
-            request = RestoreVersion(
-                service.name, version, listing.get(node, BackupListing()), is_in_second_place, into=left_out
-            )
+            request = RestoreVersion(service.name, version, is_in_second_place, into=left_out)
             show_lines(restore_on_node(backups, service, node, request, listing).text)
 
     def print_result(self, outcome: RecoveryOutcome) -> int:
