@@ -3,8 +3,7 @@
 An app's unpublished port lets in only the sites' address, which one node holds. So the HAProxy of any other node passes such
 a request on to that address. It names the visitor. Both proxies prove by TLS that they have the cluster's certificate.
 
-Proxies of 0.6.0 sent a key in clear instead. So that an upgrade can roll, all proxies go on with that for an hour.
-Afterwards the key only lets `picluster drill` ask whether such a port accepts a connection.
+A key lets `picluster drill` ask whether such a port accepts a connection.
 """
 
 from __future__ import annotations
@@ -23,11 +22,9 @@ CERTIFICATE_LIST = "/etc/haproxy/relay.list"
 CERTIFICATE_LIST_TEXT = f"{CERTIFICATE_FILE} [verify required ca-file {CERTIFICATE_FILE}] {SERVER_NAME}\n"
 """Only a client that asks for this name has to show a certificate, so proxies need no port of their own."""
 HEADER = "x-picluster-relay"
-"""The header of a relayed request, which carries the key or a hyphen, the visitor's address, and the visitor's scheme."""
+"""The header of a relayed request, which carries a hyphen, the visitor's address and scheme. A probe's has the key."""
 IS_RELAYED = "{ var(txn.relayed) -m str yes }"
 HAS_KEY = "{ var(txn.has_key) -m str yes }"
-UPGRADE_S = 3_600
-CLOCK_DIFFERENCE_S = 300
 PROBE_ANSWERS = (b"HTTP/1.1 204", b"HTTP/1.1 502", b"HTTP/1.1 504")
 """The program has accepted the connection, and has answered by HTTP, otherwise, or not yet."""
 
@@ -43,14 +40,9 @@ def list_relayed_sites(inventory: Inventory, sites: Sites) -> list[Site]:
     return [site for site in sites.sites if find_required_source(inventory, site)]
 
 
-def format_key_file(key: bytes, until_s: int = 0) -> str:
-    """Return the HAProxy map file with the key. Requests are relayed with it until that Unix time."""
-    return f"key {key.hex()}\n{key.hex()} yes\nuntil {until_s}\n"
-
-
-def limit_old_key(key_file_text: str, now_s: float) -> str:
-    """Return the text of a key file with the time at which its key ends. That of 0.6.0 has none yet."""
-    return key_file_text if "\nuntil " in key_file_text else f"{key_file_text.rstrip()}\nuntil {int(now_s) + UPGRADE_S}\n"
+def format_key_file(key: bytes) -> str:
+    """Return the HAProxy map file with the key."""
+    return f"key {key.hex()}\n{key.hex()} yes\n"
 
 
 def list_arrival_rules(address: IPAddress) -> tuple[str, ...]:
@@ -58,10 +50,8 @@ def list_arrival_rules(address: IPAddress) -> tuple[str, ...]:
     return (
         f"acl at_sites_address dst {address}",
         f"http-request set-var(txn.has_key) req.hdr({HEADER},1),map({KEY_FILE})",
-        f"http-request set-var(txn.until) str(until),map({KEY_FILE},0) if !at_sites_address or {HAS_KEY}",
         f"http-request set-var(txn.relayed) str(yes) if {{ ssl_c_used }} {{ ssl_fc_sni -m str {SERVER_NAME} }}",
-        f"http-request set-var(txn.relayed) str(yes) if {HAS_KEY} {{ date,sub(txn.until) lt {CLOCK_DIFFERENCE_S} }}",
-        # An old proxy would let its visitor pass for the Pi.
+        # The visitor of a proxy that relays with the key would pass for the Pi.
         f"http-request deny deny_status 503 if {HAS_KEY} !{IS_RELAYED} !{{ var(txn.site) -m str _probe }}",
         f"http-request set-src req.hdr({HEADER},2) if {IS_RELAYED}",
         f"http-request set-header X-Forwarded-Proto %[req.hdr({HEADER},3)] if {IS_RELAYED}",
@@ -71,14 +61,11 @@ def list_arrival_rules(address: IPAddress) -> tuple[str, ...]:
 
 def list_backend_rules(condition: str) -> tuple[str, ...]:
     """Return the HAProxy rules that relay the requests with this condition, unless they arrived at the sites' address."""
-    return (
-        f"use_backend _relay_by_key if {condition} !at_sites_address {{ date,sub(txn.until) lt 0 }}",
-        f"use_backend _relay if {condition} !at_sites_address",
-    )
+    return (f"use_backend _relay if {condition} !at_sites_address",)
 
 
 def format_backend(address: IPAddress) -> str:
-    """Return the HAProxy backends that relay requests to the holder of the sites' address."""
+    """Return the HAProxy backend that relays requests to the holder of the sites' address."""
     visitor = "%[src],%[req.hdr(x-forwarded-proto)]"
     tls = f"ssl crt {CERTIFICATE_FILE} verify required ca-file {CERTIFICATE_FILE}"
     return f"""
@@ -87,12 +74,6 @@ backend _relay
     retries 20
     http-request set-header {HEADER} -,{visitor}
     server holder {address}:443 {tls} sni str({SERVER_NAME})
-
-backend _relay_by_key
-    mode http
-    retries 20
-    http-request set-header {HEADER} %[str(key),map({KEY_FILE})],{visitor}
-    server holder {address}:80
 """
 
 

@@ -4,7 +4,6 @@ import socket
 import ssl
 import subprocess
 import threading
-import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
 from unittest.mock import patch
@@ -40,7 +39,7 @@ SITES = f"""[sites]
 LOADED = load(f"{INVENTORY}{APP}{SITES}[nodes.pi1]\n", "home.toml")
 KEY = b"a secret"
 KEY_FILE_TEXT = relay.format_key_file(KEY)
-DAY_S = 86_400
+KEY_FILE_OF_0_9_0 = f"key {KEY.hex()}\n{KEY.hex()} yes\nuntil 4000000000\n"
 
 
 class Notes(BaseHTTPRequestHandler):
@@ -56,7 +55,7 @@ class Notes(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def reverse_proxy(tmp_path, request):
-    """The parameter has the seconds for which the key of 0.6.0 still counts."""
+    """The parameter has the text of the key file."""
     reverse_proxy = ReverseProxy(tmp_path, APP + SITES)
     tls_port = reverse_proxy.port + 1
     reverse_proxy.moved = {
@@ -64,13 +63,12 @@ def reverse_proxy(tmp_path, request):
         f"bind 127.0.0.1:{tls_port} ": f"bind 127.0.0.1:{tls_port},{FLOATING}:{tls_port} ",
         relay.CERTIFICATE_FILE: f"{tmp_path}/relay.pem",
         relay.CERTIFICATE_LIST: f"{tmp_path}/relay.list",
-        "192.168.1.50:80": f"{FLOATING}:{reverse_proxy.port}",
         "192.168.1.50": FLOATING,
         "192.168.1.60": "127.0.0.60",
         relay.KEY_FILE: f"{tmp_path}/key.map",
     }
     reverse_proxy.write()
-    (tmp_path / "key.map").write_text(relay.format_key_file(KEY, int(time.time()) + getattr(request, "param", -DAY_S)))
+    (tmp_path / "key.map").write_text(getattr(request, "param", KEY_FILE_TEXT))
     (tmp_path / "relay.pem").write_text(make_certificate(relay.SERVER_NAME))
     (tmp_path / "relay.list").write_text(
         relay.CERTIFICATE_LIST_TEXT.replace(relay.CERTIFICATE_FILE, f"{tmp_path}/relay.pem")
@@ -87,15 +85,10 @@ def reverse_proxy(tmp_path, request):
         server.shutdown()
 
 
-@pytest.mark.parametrize(
-    ("reverse_proxy", "backend"), [(-DAY_S, "_relay"), (DAY_S, "_relay_by_key")], indirect=["reverse_proxy"]
-)
-def test_guards_and_programs_see_the_visitor_at_either_address(reverse_proxy, backend):
+def test_guards_and_programs_see_the_visitor_at_either_address(reverse_proxy):
     def count_relayed():
         return next(
-            row.split(",")[7]
-            for row in reverse_proxy.command("show stat").splitlines()
-            if row.startswith(f"{backend},BACKEND")
+            row.split(",")[7] for row in reverse_proxy.command("show stat").splitlines() if row.startswith("_relay,BACKEND")
         )
 
     for at, relayed in ((FLOATING, "0"), ("127.0.0.1", "3")):
@@ -111,11 +104,9 @@ def test_guards_and_programs_see_the_visitor_at_either_address(reverse_proxy, ba
     assert visit(reverse_proxy.port + 1, "safe.home", tls=True, login="anna:word", source=FRIEND) == f"{FRIEND} https"
 
 
-@pytest.mark.parametrize(("reverse_proxy", "answer"), [(-DAY_S, 503), (DAY_S, f"{FRIEND} http")], indirect=["reverse_proxy"])
-def test_a_proxy_of_0_6_0_is_believed_only_during_the_upgrade(reverse_proxy, answer):
-    assert (
-        visit(reverse_proxy.port, "near.home", headers=[(relay.HEADER, f"{KEY.hex()},{FRIEND},http")], at=FLOATING) == answer
-    )
+@pytest.mark.parametrize("reverse_proxy", [KEY_FILE_TEXT, KEY_FILE_OF_0_9_0], ids=["new", "0.9.0"], indirect=True)
+def test_the_key_names_no_visitor(reverse_proxy):
+    assert visit(reverse_proxy.port, "near.home", headers=[(relay.HEADER, f"{KEY.hex()},{FRIEND},http")], at=FLOATING) == 503
 
 
 def test_only_the_certificate_of_the_cluster_may_name_a_visitor(reverse_proxy):
@@ -134,11 +125,6 @@ def test_only_the_certificate_of_the_cluster_may_name_a_visitor(reverse_proxy):
 
     (reverse_proxy.directory / "other.pem").write_text(make_certificate(relay.SERVER_NAME))
     assert [ask("relay.pem"), ask("other.pem"), ask(""), ask("other.pem", "safe.home")] == [b"200", b"", b"", b"403"]
-
-
-def test_the_key_of_0_6_0_gets_its_hour_once():
-    limited = relay.limit_old_key("key 61\n61 yes\n", 1_000)
-    assert limited == relay.limit_old_key(limited, 9_000) == relay.format_key_file(b"a", 1_000 + relay.UPGRADE_S)
 
 
 @pytest.mark.parametrize("program", ["HTTP", "silent", "none"])

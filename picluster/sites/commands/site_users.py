@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import os
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -69,8 +68,7 @@ def prepare_relay_key(path: Path, inventory: Inventory) -> None:
     if not sites or not relay.list_relayed_sites(inventory, sites):
         return
     file = locate_secrets(path) / relay.KEY_SECRET
-    text = read_file(file, "Delete it").text if file.exists() else relay.format_key_file(os.urandom(24))
-    _write_secret(file, relay.limit_old_key(text, time.time()))
+    _write_secret(file, read_file(file, "Delete it").text if file.exists() else relay.format_key_file(os.urandom(24)))
     if not (file := locate_secrets(path) / relay.CERTIFICATE_SECRET).exists():
         from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  its library takes a moment to load
 
