@@ -69,11 +69,8 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
     moved = [app for name, app in apps_of(inventory).items() if name in marks and marks[name].place.admits_start]
     if not moved:
         return None
-    from picluster.apps.moves.leftover_lines import (  # noqa: PLC0415  most runs end above
-        Harm,
-        find_leftover_lines,
-        list_silent_stops,
-    )
+    from picluster.apps.migrations import list_silent_stops  # noqa: PLC0415  most runs end above
+    from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines  # noqa: PLC0415  as above
     from picluster.apps.moves.system.node_host import NodeHost  # noqa: PLC0415  as above
     from picluster.apps.moves.system.old_scripts import read_host_files  # noqa: PLC0415  as above
 

@@ -11,6 +11,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from picluster.apps.migrations import STAND_INS
 from picluster.apps.moves.command_wrappers import count_wrapping_words
 from picluster.apps.moves.crontabs import LOG_REDIRECTION, OWN_SCRIPT, HostFile
 from picluster.apps.moves.projects import MOVED_NETWORK, OldContainer, OldProject
@@ -19,9 +20,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.texts.amounts import join_with_and
 
-COMMENTED = re.compile(rf"(?m)^(?P<indent>[ \t]*)(?P<stand_in>: |false |)# {MOVED_NETWORK} (?P<apps>[\w.,-]+): ")
-"""Only 0.7.0 has commented out lines of scripts, with a command in their place."""
-STOPS_AT_ERRORS = re.compile(r"(?m)^(?:#!\S+|\s*set)(?: +[-\w]+)* +(?:-[a-zA-Z]*e[a-zA-Z]*|errexit)\b")
+COMMENTED = re.compile(rf"(?m)^(?P<indent>[ \t]*)(?P<stand_in>{STAND_INS}|)# {MOVED_NETWORK} (?P<apps>[\w.,-]+): ")
 MACHINE_OPTIONS = ("-H", "--host", "-c", "--context", "--config")
 """Before its verb, these may lead Docker to another machine. `_separate_options` files them all under `--host`."""
 OPTIONS_WITH_VALUES = (
@@ -127,16 +126,6 @@ def comment_out(file: HostFile, leftovers: Iterable[LeftoverLine]) -> str:
         indent = text[: len(text) - len(text.lstrip(" \t"))]
         lines[leftover.line.number - 1] = _format_comment(indent, "", leftover.apps) + text.removeprefix(indent)
     return "\n".join(lines)
-
-
-def list_silent_stops(files: Iterable[HostFile]) -> Iterator[str]:
-    """Yield the places at which a script ends without a message, since 0.7.0 has put `false` in place of a dump."""
-    for file in files:
-        for comment in COMMENTED.finditer(file.text):
-            before = file.text[: comment.start()]
-            if comment["stand_in"] == "false " and STOPS_AT_ERRORS.search(before):
-                number = before.count("\n") + 1
-                yield f"{file.name}, line {number},"
 
 
 def uncomment(text: str, apps: Collection[str]) -> str:

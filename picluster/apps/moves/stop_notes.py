@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from picluster.apps.migrations import convert_stop_note
 from picluster.apps.moves.projects import OldContainer
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
@@ -28,7 +29,7 @@ def find_states_before_stop(note: str, containers: Sequence[OldContainer]) -> di
     This merges the note of an earlier attempt with the containers' present state. Raises PiclusterError if the note is
     damaged.
     """
-    policies, running = _parse_stop_note(note, {container.id: container.part for container in containers})
+    policies, running = _parse_stop_note(convert_stop_note(note, {one.id: one.part for one in containers}))
     policies |= {container.part: container.restart for container in containers if container.restart != NO_RESTART}
     running |= {container.part for container in containers if container.is_running}
     parts = [container.part for container in containers]
@@ -42,20 +43,12 @@ def format_stop_note(states: Mapping[str, RunState]) -> str:
     )
 
 
-def _parse_stop_note(note: str, parts_by_id: Mapping[str, str]) -> tuple[dict[str, str], set[str]]:
-    """Parse a stop note into the restart policies by service, and the services that ran. Raises PiclusterError.
-
-    The notes of release 0.5.0 have Docker commands with container IDs. `parts_by_id` translates those into services, and an
-    unknown ID gives an empty name.
-    """
+def _parse_stop_note(lines: Sequence[str]) -> tuple[dict[str, str], set[str]]:
+    """Parse a stop note into the restart policies by service, and the services that ran. Raises PiclusterError."""
     policies: dict[str, str] = {}
     running: set[str] = set()
-    for line in note.splitlines():
+    for line in lines:
         match line.split():
-            case ["docker", "update", option, container_id]:
-                policies[parts_by_id.get(container_id, "")] = option.removeprefix("--restart=")
-            case ["docker", "start", container_id]:
-                running.add(parts_by_id.get(container_id, ""))
             case [part, policy, "running"]:
                 policies[part] = policy
                 running.add(part)

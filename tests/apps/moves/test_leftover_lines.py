@@ -5,9 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.apps.migrations import list_silent_stops
 from picluster.apps.moves.commands import leftovers
 from picluster.apps.moves.crontabs import HostFile
-from picluster.apps.moves.leftover_lines import find_leftover_lines, list_called_scripts, list_silent_stops, uncomment
+from picluster.apps.moves.leftover_lines import find_leftover_lines, list_called_scripts, uncomment
 from picluster.apps.moves.projects import OldMount
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_scripts import replace_text

@@ -126,18 +126,6 @@ def test_a_move_in_lifts_an_old_stop_and_a_failed_export_keeps_it(tmp_path):
     assert not is_stopped(house)
 
 
-def test_agents_without_marks_stop_for_an_export_and_take_no_app_in(tmp_path):
-    house = House(older=NAMES)
-    side = make_side(house, tmp_path)
-    with pytest.raises(PiclusterError, match="picluster upgrade"):
-        side.check_ready(must_start=True)
-    side.check_ready(must_start=False)
-    side.mark(AppPlace.LEAVING)
-    assert is_stopped(house)
-    side.mark(AppPlace.HERE)
-    assert not is_stopped(house)
-
-
 def test_an_app_that_still_ends_on_a_pi_has_not_stopped(tmp_path):
     house = House()
     side = make_side(house, tmp_path)
@@ -158,8 +146,8 @@ def test_a_group_has_no_place_if_its_apps_are_on_different_sides(tmp_path):
         make_side(house, tmp_path, apps=("home", "wiki")).read_place()
 
 
-def test_a_pi_with_an_old_release_that_was_off_learns_of_an_export(tmp_path):
-    house = House(older=NAMES[2:])
+def test_a_pi_that_was_off_learns_of_an_export(tmp_path):
+    house = House()
     house.cut_and_boot(*NAMES[:2])
     house.until_held()
     side = make_side(house, tmp_path)
@@ -168,7 +156,7 @@ def test_a_pi_with_an_old_release_that_was_off_learns_of_an_export(tmp_path):
     assert side.list_stopped_apps() == side.list_apps_with_docker() == ["home"]
     house.off = set()
     house.run(5_000)
-    assert [order.stopped for order in house.agents[NAMES[2]].ports.boot.orders] == [True]
+    assert house.cards[NAMES[2]].stored == house.cards[NAMES[0]].stored != frozenset()
 
 
 def test_an_export_names_the_settings_that_only_the_inventory_has(tmp_path):

@@ -14,6 +14,7 @@ from typing import Protocol
 from picluster.agent.clients.cluster import Cluster
 from picluster.apps.links.system.own_files import read_own_files
 from picluster.apps.links.tasks import describe_tasks_after_export
+from picluster.apps.migrations import may_be_exported_without_mark
 from picluster.apps.moves.commands.consent import AcceptDifferencesOption, Consent
 from picluster.apps.moves.commands.delivery import DockerDelivery
 from picluster.apps.moves.commands.export_preparation import choose_export_folder
@@ -28,7 +29,6 @@ from picluster.core.app_marks import AppMark, AppPlace, describe_refusal
 from picluster.core.console.dialogue import confirm, show_lines
 from picluster.core.console.options import Completion, DryRunOption, YesOption, option, words
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
-from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError, UnfinishedMoveError
 from picluster.inventory.apps import AppSource, apps_of, suggest_whole_app
@@ -41,7 +41,7 @@ from picluster.provision.commands.ssh_session import Session, lock_cluster, open
 from picluster.services.links.calls import describe_cut_links, form_groups
 from picluster.services.links.peers import get_links
 from picluster.services.old_addresses.ports import find_given_up_address
-from picluster.services.orders.mark_storage import collect_marks, list_nodes_without_marks
+from picluster.services.orders.mark_storage import collect_marks
 
 
 class ExportOptions(InventoryOption, YesOption, DryRunOption, AcceptDifferencesOption):
@@ -152,8 +152,7 @@ def _confirm_and_export(
         if names[0] in marks and marks[names[0]].place.is_in_export:
             show_lines(f"The export of {group.names} was interrupted. Resuming.")
         elif running := group.docker.list_running_containers():
-            is_stopped = all(view.stopped for view in snapshot.services if view.app in names)
-            if is_stopped and not marks.keys() & names and not list_nodes_without_marks(snapshot):
+            if may_be_exported_without_mark(snapshot, names, marks):
                 return _mark_earlier_export(group, options)
             fix = "To replace its data with the Pis' data, run docker compose stop there"
             raise PiclusterError(f"{running[0]} is running on {host.name}. {fix}")
@@ -185,7 +184,7 @@ def _confirm_and_export(
     files = read_own_files(session.path, session.inventory)
     if tasks := list(describe_tasks_after_export(inventory, names, address, files)):
         show_lines(*tasks)
-    _show_remarks(inventory, host, snapshot, is_last=not staying)
+    _show_remarks(inventory, host, is_last=not staying)
     return 0 if is_complete else 1
 
 
@@ -195,14 +194,9 @@ def list_returning_apps(inventory: Inventory, names: Collection[str], machine_ad
     return list(dict.fromkeys(service.app for service in services if machine_address and service.app in names))
 
 
-def _show_remarks(inventory: Inventory, host: DockerHost, snapshot: ClusterSnapshot, *, is_last: bool) -> None:
+def _show_remarks(inventory: Inventory, host: DockerHost, *, is_last: bool) -> None:
     if any(node.name == host.node and node.role is Role.MEMBER for node in inventory.nodes) and is_last:
         show_lines(f"  To also restore the previous host name and SSH settings of {host.node}: picluster reset {host.node}")
-    if outdated_nodes := list_nodes_without_marks(snapshot):
-        show_lines(
-            f"! picluster on {join_with_and(outdated_nodes)} is too old to remember this export if all Pis are turned off. "
-            "Run picluster upgrade"
-        )
 
 
 def _find_returning_address(inventory: Inventory, host: DockerHost, staying: Sequence[str]) -> FloatingAddress | None:
@@ -231,10 +225,7 @@ def _find_project(projects: Sequence[OldProject], app: AppSource, folder: str) -
 
 
 def _mark_earlier_export(group: MovingGroup, options: ExportOptions) -> int:
-    """Offer to mark apps as given away that already run under Docker. Copies no data, and returns exit code 1.
-
-    Release 0.5.0 left the apps that it exported with an ordinary stop, and without a mark.
-    """
+    """Offer to mark apps as given away that already run under Docker. Copies no data, and returns exit code 1."""
     show_lines(
         f"! {group.host.name} already runs {group.names}, so no data is copied. The data on the Pis is probably older"
     )

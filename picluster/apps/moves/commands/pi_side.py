@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from picluster.agent.clients.agents import SERVICE_CHANGE_TIMEOUT_S
 from picluster.agent.clients.cluster import ANSWER_S, Cluster
-from picluster.agent.requests import StartService, StopService
+from picluster.agent.requests import StartService
 from picluster.core.app_marks import AppPlace, find_absence
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import show_progress
@@ -27,7 +27,7 @@ from picluster.services.commands.data_swap import bring_address_to_volume, open_
 from picluster.services.commands.saved_app_marks import mark_apps, remove_origins
 from picluster.services.health.readiness_wait import wait_until_services_answer
 from picluster.services.orders.control import get_service_view, has_stopped
-from picluster.services.orders.mark_storage import collect_marks, list_nodes_without_marks
+from picluster.services.orders.mark_storage import collect_marks
 from picluster.services.updates.requests import IsAtWork
 
 
@@ -43,7 +43,6 @@ class PiSide:
         self._services = [service for app in apps for service in services_named(session.inventory, app)]
         self._connect = connect
         self._cluster = connect(session.pool, session.inventory)
-        self._stopped_by_order: set[str] = set()
 
     @property
     def volumes(self) -> list[Volume]:
@@ -64,17 +63,13 @@ class PiSide:
     def check_ready(self, *, must_start: bool) -> None:
         """Raise PiclusterError if a node is in maintenance, and so would not follow a mark. Call this before anything stops.
 
-        With `must_start`, also raise if a node's release is too old, or if no node has a share that a service needs.
+        With `must_start`, also raise if no node has a share that a service needs.
         """
         snapshot = self._cluster.fetch_snapshot()
         if nodes_in_maintenance := [node.name for node in snapshot.nodes if node.maintenance_s is not None]:
             raise PiclusterError(f"{nodes_in_maintenance[0]} is in maintenance. To end it: picluster maintenance off")
         if not must_start:
             return
-        if outdated_nodes := list_nodes_without_marks(snapshot):
-            raise PiclusterError(
-                f"picluster on {join_with_and(outdated_nodes)} is too old for this migration. Run picluster upgrade"
-            )
         for service in self._services:
             reports = [
                 report
@@ -86,32 +81,12 @@ class PiSide:
 
     def mark(self, place: AppPlace) -> None:
         """Store in the cluster where the apps are now, which allows or forbids the Pis to run them. `UNPROVED_HERE` also
-        starts their stopped services, and `GIVEN_AWAY` stops all of their services for good.
-
-        Ordinary start and stop orders are sent as well where a node's release may know no marks.
-        """
+        starts their stopped services."""
         if self._session.pool.reopen():  # the way back after Ctrl-C needs the Pis
             self._cluster = self._connect(self._session.pool, self._session.inventory)
-        snapshot = self._cluster.fetch_snapshot()
-        has_older_nodes = bool(list_nodes_without_marks(snapshot))
-        if not has_older_nodes or collect_marks(snapshot).keys() & self._apps:
-            mark_apps(self._session.path, self._cluster, self._apps, place, self._host)
-        if has_older_nodes or self._stopped_by_order:
-            self._start_or_stop_by_orders(snapshot, place)
+        mark_apps(self._session.path, self._cluster, self._apps, place, self._host)
         if place is AppPlace.UNPROVED_HERE:
             self._start_stopped_services()
-        if place is AppPlace.GIVEN_AWAY:  # a Pi that is off may have a release without marks
-            for service in self._services:
-                self._cluster.ask(None, StopService(service.name, lasting=True))
-
-    def _start_or_stop_by_orders(self, snapshot: ClusterSnapshot, place: AppPlace) -> None:
-        """Stop or start the apps by ordinary orders, since agents before 0.6.0 know no marks."""
-        for service in self._services:
-            if place.admits_start and service.name in self._stopped_by_order:
-                self._cluster.ask(None, StartService(service.name))
-            elif not place.admits_start and not get_service_view(snapshot, service.name).stopped:
-                self._stopped_by_order.add(service.name)
-                self._cluster.ask(None, StopService(service.name, lasting=True))
 
     def _start_stopped_services(self) -> None:
         """Start the apps' services that an order has stopped, as by an earlier export or the removal of an app of this

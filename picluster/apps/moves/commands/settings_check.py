@@ -143,8 +143,7 @@ def locate_settings_record(inventory_path: Path, app_name: str) -> Path:
 def _read_settings_record(inventory_path: Path, app_name: str) -> Digests:
     """Return the digests of Docker's settings that `services add` has recorded for the app.
 
-    They are empty if the app's key `from` was written by hand, or by picluster 0.5.0. Raises PiclusterError if the record is
-    unreadable.
+    They are empty without a record, as if the key `from` was written by hand. Raises PiclusterError if it is unreadable.
     """
     file = locate_settings_record(inventory_path, app_name)
     try:

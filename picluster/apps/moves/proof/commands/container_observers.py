@@ -113,7 +113,7 @@ def observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
 
 def _check_now(session: Session, holders: Mapping[str, str]) -> FreshHealth:
     """Have the nodes repeat the health checks of these services. The reports of a node may be half a minute old, and stand
-    alone only if it does not answer, as with an earlier release."""
+    alone only if it does not answer."""
     checked = [
         service.name
         for service in session.inventory.services
