@@ -14,8 +14,8 @@ from picluster.inventory.section import Section
 def export_inventory_json(inventory: Inventory) -> str:
     """Return the inventory as JSON text, with all defaults filled in.
 
-    `interface` of an address is always a name, as in 0.1.0. If each node finds its own interface, `finds_interface` is true,
-    and the name is the default of 0.1.0. A service's `volumes` are those that it mounts.
+    `interface` of an address is always a name. If each node finds its own interface, `finds_interface` is true, and the name
+    is `FORMER_INTERFACE`. A service's `volumes` are those that it mounts.
     """
     document = cast("Any", to_plain(inventory))
     del document["settings"]

@@ -115,7 +115,7 @@ def _read_memory_reservation(section: Section, key: str, draft: ServiceDraft) ->
 def _read_log_allowance_leniently(section: Section) -> int | None:
     """Return the megabytes of log to keep for the service, or None for the default, and turn mistakes into warnings.
 
-    They are only warnings since picluster 0.5.0 ran apps without reading the key `logging`.
+    They are only warnings, since stored inventories with such mistakes have to keep loading.
     """
     notes = section.notes
     earlier_mistakes = len(notes.mistakes)

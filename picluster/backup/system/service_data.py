@@ -20,9 +20,9 @@ from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.backup.places import CACHE, DOWNLOAD_FOLDER
 from picluster.backup.system.service_freezer import freeze_service
 from picluster.backup.versions import VolumeContent
-from picluster.core.model.backup import RESTORING_MARKER, format_restore_conditions
+from picluster.core.model.backup import RESTORING_MARKER
 from picluster.core.model.containers import Volume, is_within
-from picluster.core.model.services import RunMode, Service, slice_of
+from picluster.core.model.services import Service, slice_of
 from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.provision.remote.edits import swap
@@ -36,7 +36,6 @@ SNAPSHOT = "backup"
 DUMP_TIMEOUT_S = 3_600.0
 ROOM_TIMEOUT_S = 180.0
 """The longest wait for free space. btrfs frees deleted files only some time after their last snapshot has gone."""
-UNITS = Path("/etc/systemd/system")
 _run = partial(run, kind=BackupError)
 
 
@@ -232,23 +231,6 @@ class ServiceData:
 
     def has_unfinished_restore(self, volume: Volume) -> bool:
         return os.path.lexists(f"{volume.path}/{RESTORING_MARKER}")
-
-    def guard_starts(self, service: Service) -> None:
-        """Write a drop-in that refuses starts on half-restored data, and reload systemd. This does nothing unless the
-        service runs everywhere and its unit lacks that condition.
-
-        `up` gives each unit that condition, but 0.4.0 left it out for a service that runs everywhere.
-        """
-        folder = UNITS / f"{service.unit}.d"
-        if service.run is RunMode.EVERYWHERE and not any(
-            RESTORING_MARKER in file.read_text() for file in folder.glob("*.conf")
-        ):
-            lines = format_restore_conditions(service.name, (volume.path for volume in service.volumes), is_last=False)
-            with _translate_write_errors(folder):
-                folder.mkdir(exist_ok=True)
-                (folder / "picluster-restore.conf").write_text("\n".join(["[Service]", *lines, ""]), encoding="utf-8")
-            swap.sync_file_system(_run, folder)
-            _run("systemctl", "daemon-reload")
 
     def mark_restoring(self, volumes: Iterable[Volume]) -> None:
         """Put the marker of an unfinished restore into these volumes, before anything in them changes."""

@@ -1,4 +1,4 @@
-"""Asks the replicator on behalf of DRBD, of the controller's commands, and of the units that 0.5.0 has installed:
+"""Asks the replicator on behalf of DRBD and of the controller's commands:
 
     python3 -m picluster.volumes.daemon.client open home SERVICE
 

@@ -223,8 +223,8 @@ class ServedVolumes:
 def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:
     """Apply the spooled snapshots of all volumes, and end their spooling.
 
-    The next replicator may be of 0.5.0, which knows no spool. The volumes are handled in parallel, so that they share their
-    waits for the card.
+    The next replicator would take damage at the end of a spool for an unfinished write. The volumes are handled in parallel,
+    so that they share their waits for the card.
     """
 
     def end_spooling(volume: Volume) -> None:
