@@ -52,6 +52,26 @@ TARGETS = {
         "inventory/survival.py apps/needs.py apps/commands/disk_choice.py apps/commands/app_batch.py",
         "apps/commands/test_check_marks.py apps/commands/test_app_batch.py apps/mounts/test_disks.py",
     ),
+    "closed ports": Target(
+        "services/firewall/address_owners.py services/firewall/restrictions.py sites/guarded_ports.py "
+        "controller/plan/recipe_ports.py controller/plan/closings.py",
+        "controller/plan/test_closings.py apps/recipes/test_closed_ports.py sites/test_users.py",
+        "services/firewall/test_address_owners.py services/firewall/test_restrictions.py",
+    ),
+    "private values": Target(
+        "core/private_values.py controller/cluster/installed_inventory.py",
+        "services/private/test_hidden_values.py controller/cluster/test_installed_inventory.py",
+        "controller/cluster/test_up_of_one_app.py controller/recovery/test_decision.py",
+    ),
+    "retirement": Target(
+        "controller/cluster/retirement.py",
+        "controller/cluster/test_membership.py controller/keys/test_access_removal.py controller/keys/test_members.py",
+    ),
+    "runtime/system": Target(
+        "runtime/system/stop.py runtime/system/layers/placement.py",
+        "runtime",
+        "runtime/test_layers.py runtime/test_links.py",
+    ),
     "majority": Target("core/majority.py", "core/test_majority.py"),
     "placement": Target("core/placement.py", "core/test_placement.py", "controller/commands/test_balance.py"),
     "backup": Target(

@@ -21,7 +21,7 @@ HARMLESS = {
         *("ready", "oneshot", "local_domain", "dhcp_range", "shares", "app", "seeds"),
         # How it is started, watched and backed up.
         *("after", "check", "start_s", "stop_s", "watch_s", "dump", "restart", "essential"),
-        *("rehearse", "priority", "door_ports"),
+        *("rehearse", "priority", "door_ports", "open_port"),
     ),
     "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     "backup": ("at",),
