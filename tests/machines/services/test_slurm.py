@@ -57,8 +57,9 @@ def copied_at(stage, name):
 def test_jobs_survive_the_pi_with_the_controller(stage):
     new(stage)
     put_cards_in(stage, *PIS)
-    stage.picluster("services", "add", "slurm", "--yes", "--set", "address=10.77.0.81", "--set", "nodes=pi1,pi2")
     inventory, settings = stage.desk / "home.toml", stage.desk / "slurm/slurm.conf"
+    inventory.write_text(f'{inventory.read_text()}\n[backup]\nto = "pi1"\n')  # `add` would choose pi3, which is removed
+    stage.picluster("services", "add", "slurm", "--yes", "--set", "address=10.77.0.81", "--set", "nodes=pi1,pi2")
     inventory.write_text(inventory.read_text().replace('keep = "60 s"', 'size_mb = 200\nkeep = "10 s"'))
     # A test need not wait as long as a user who would lose work to a Pi that is only busy.
     settings.write_text(settings.read_text().replace("SlurmdTimeout=20", "SlurmdTimeout=5").replace("expire=20", "expire=5"))
