@@ -181,10 +181,11 @@ class History(ExitStack):
         keys = self._keys()
         device = self._device
         is_listed = "old_addresses" in keys
+        is_closed = self._is_private or "allow" in keys["sites"]["wiki.home"]
         return {
             "the wiki": (partial(gets_page, device, ADDRESSES["wiki"], 8080), True),
             "its site": (partial(gets_page, device, WEB, 80, "wiki.home"), True),
-            "its private port": (partial(gets_page, device, ADDRESSES["wiki"], 8081), not self._is_private),
+            "its private port": (partial(gets_page, device, ADDRESSES["wiki"], 8081), not is_closed),
             "syslog": (partial(gets_datagram, device, ADDRESSES["syslog"], 5140), True),
             "the wiki at the old address": (partial(gets_page, device, OLD, 8080), True),
             "syslog at the old address": (partial(gets_datagram, device, OLD, 5140), True),
