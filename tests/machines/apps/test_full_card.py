@@ -6,6 +6,7 @@ Not covered: a card that is out of inodes.
 import json
 import re
 
+from picluster.backup.system.repository_space import compute_reserve
 from tests.machines.apps.test_rehearsed_takeovers import SERVER, add, starts
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.reports import parse_json
@@ -63,7 +64,8 @@ def test_a_full_card_names_its_cause_and_is_cleaned(stage):
         owner.asks("up --yes --no-rehearsal", 0)
         stage.settled("hog-server", "beside-server")
         clean_after_a_container(stage, owner, pi)
-        with stage.full("pi3", left_bytes=256_000_000):
+        card_bytes = int(stage.pi("pi3").run("df", "--output=size", "-B1", "/").split()[-1])
+        with stage.full("pi3", left_bytes=compute_reserve(card_bytes, is_shared=True) + 6_000_000):
             pi.run("sh", "-c", "head -c 50000000 /dev/urandom >/srv/beside/film")
             owner.asks("backup beside")  # it may end before the space is measured again
             assert stage.pi("pi3").run("find", "/var/lib/picluster-backup", "-name", "*-temp-*") == ""
