@@ -140,7 +140,7 @@ TARGETS = {
         "apps/moves/settings/comparison.py",
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",
     ),
-    "runtime": Target("runtime/rules", "runtime", "runtime/test_layers.py runtime/test_links.py"),
+    "runtime": Target("runtime/rules", "runtime", "runtime/test_layers.py runtime/test_links.py", "services/firewall"),
     "services/links": Target(
         "services/links/peers.py services/links/calls.py services/links/machine_ports.py",
         "services/links/test_peers.py services/links/test_machine_ports.py apps/links",
@@ -160,7 +160,7 @@ TARGETS = {
     ),
     "packet-rules": Target(
         "controller/plan/packet_rules.py services/firewall/containers.py services/old_addresses/section.py "
-        "agent/system/ruleset_watch.py runtime/rules/rule_selection.py services/firewall/lost_rules.py",
+        "agent/system/ruleset_watch.py services/firewall/lost_rules.py",
         "services/old_addresses/test_ports.py agent/system/test_ruleset_watch.py",
         "services/firewall services/old_addresses/test_packet_rules.py sites/vpn/test_forwarding.py",
     ),
