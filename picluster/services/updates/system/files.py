@@ -34,10 +34,11 @@ from picluster.provision.remote.replicator import reload_replicator
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link, write_content
 from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
+from picluster.services.migrations import list_older_units
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem, belongs_to_containers, is_owner_file
 from picluster.services.updates.node_paths import OPEN, PREVIOUS, PROGRAM, RESTORED, RUN, lasting_hook_path, run_path
 from picluster.services.updates.record import Phase, Side, UpdateRecord, offer_stamp_name
-from picluster.services.updates.system.earlier_units import hide_values_in_units, list_private_settings
+from picluster.services.updates.system.earlier_units import list_private_settings
 from picluster.volumes.system.data_versions import installed_version
 
 OLD = ".old"
@@ -231,7 +232,8 @@ class UpdateFiles:
         if update.side is side:
             return update
         self.save_record(replace(update, side=Side.MIXED))
-        self._install_items(update.new if side is Side.NEW else update.old)
+        items = update.new if side is Side.NEW else update.old
+        self._install_items(self._render_items(update, side) if list_older_units(items) else items)
         self._reload_units()
         return self.save_record(replace(update, side=side))
 
@@ -262,25 +264,23 @@ class UpdateFiles:
         self._remove_hooks(update)
         if side is Side.NEW:
             self.save_record(replace(update, new=self._read_present(update.new)))
+            self._keep_restored_inventory(update.version if update.rolls_back else None, update.inventory)
             (self._folder / OPEN).replace(self._folder / PREVIOUS)
         else:
-            with suppress(OSError):  # a full card must not hold the undo up; the takeover then counts as not tried
-                self._keep_restored_inventory(update)
+            self._keep_restored_inventory(update.version_before, update.inventory_before)
             (self._folder / OPEN).unlink()
         sync_directory(self._folder)
 
-    def _keep_restored_inventory(self, update: UpdateRecord) -> None:
-        """Save the inventory of the version that an undo has brought back, unless it is saved already.
+    def _keep_restored_inventory(self, version: Version | None, text: str) -> None:
+        """Save the inventory of the version that an undo or a rollback has brought back, unless it is saved already.
 
         The node's inventory keeps the settings that have failed. So only the first undo knows those of this version.
         """
-        if update.version_before is None:
-            return
-        file = self._folder / RESTORED.format(update.version_before.digest)
-        if not file.exists():
-            for outdated in self._folder.glob(RESTORED.format("*")):
-                outdated.unlink()
-            put_file(file, update.inventory_before.encode(errors="surrogateescape"), 0o600)
+        with suppress(OSError):  # a full card must not hold the undo up; the takeover then counts as not tried
+            if version and not (file := self._folder / RESTORED.format(version.digest)).exists():
+                for outdated in self._folder.glob(RESTORED.format("*")):
+                    outdated.unlink()
+                put_file(file, text.encode(errors="surrogateescape"), 0o600)
 
     def list_running_versions(self, update: UpdateRecord) -> list[Service]:
         """Return the update's services with the ports of their installed version, as far as a record has those.
@@ -331,7 +331,21 @@ class UpdateFiles:
 
     def list_earlier_items(self, update: UpdateRecord) -> tuple[Item, ...]:
         """Return the items by which a rollback brings back the version from before this update."""
-        return tuple(hide_values_in_units(update.old, self._node.locate("/")))
+        items = self._render_items(update, Side.OLD)
+        if names := " and ".join(list_older_units(items)):
+            raise ProvisionError(
+                f"this node no longer has the earlier image or settings of {names}. "
+                "Set the earlier version in the inventory and run picluster up"
+            )
+        return items
+
+    def _render_items(self, update: UpdateRecord, side: Side) -> tuple[Item, ...]:
+        from picluster.services.updates.system.rendered_units import render_units  # noqa: PLC0415  each start loads this module
+
+        if side is Side.NEW:
+            return render_units(update.new, update.version, [update.inventory], self._node.locate("/"))
+        restored = (file.read_text("utf-8", "surrogateescape") for file in self._folder.glob(RESTORED.format("*")))
+        return render_units(update.old, update.version_before, [update.inventory_before, *restored], self._node.locate("/"))
 
     def has_app_unit(self, app: str, unit: str) -> bool:
         """Return whether the app has this unit in the node's present inventory."""
