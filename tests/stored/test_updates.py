@@ -3,6 +3,7 @@
 `writers/updates.py` describes the node. Its earlier version is blue, and its later one green.
 """
 
+import base64
 import hashlib
 import json
 import re
@@ -10,6 +11,8 @@ import shutil
 
 import pytest
 
+from picluster.core.unit_steps import RUNTIME
+from picluster.errors import ProvisionError
 from picluster.inventory.stored import load_installed
 from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.steps import Stamp
@@ -24,6 +27,8 @@ from tests.provision.remote.stage import Pretended
 from tests.stored.archives import list_releases, unpack
 
 UPDATE_ID = "20261118-110640"
+STORE = "/var/lib/containers/storage/overlay-images"
+COLOURS = ("blue", "green")
 GROUPS = {"notes": ["notes"], "shop-back": ["shop-back", "shop-front"]}
 CASES = [
     (release, group)
@@ -51,6 +56,9 @@ class OldNode(Pretended):
 
     def load(self, state):
         shutil.copytree(self.stored / state, self.root, symlinks=True, dirs_exist_ok=True)
+        for image_id in (compute_image_id(service, colour) for service in GROUPS[self.group] for colour in COLOURS):
+            name = base64.b64encode(f"sha256:{image_id}".encode()).decode()
+            self.put(f"{STORE}/{image_id}/={name}", "{}")
 
     def call(self, action, *arguments):
         """Run the node's program for updates, as the controller does."""
@@ -92,6 +100,8 @@ def test_an_interrupted_update_ends_with_either_version(node, conclusion, colour
     node.load("interrupted")
     assert node.call("finish", conclusion, f"id={UPDATE_ID}")
     node.check_version(colour)
+    if conclusion == "old":  # the new files are in place already, and `upgrade` renews their units
+        assert RUNTIME in node.at(f"/etc/systemd/system/container-{node.group}.service").read_text()
 
 
 @each_record
@@ -105,6 +115,18 @@ def test_the_last_update_is_rolled_back_and_so_is_the_rollback(node):
         node.call("stage-rollback", f"2027010{step}-000000", str(1_800_000_000 + step))
         assert node.call("finish", "new")
         node.check_version(colour)
+        for service in GROUPS[node.group]:
+            unit = node.at(f"/etc/systemd/system/container-{service}.service").read_text()
+            assert all(RUNTIME in line for line in unit.splitlines() if line.startswith("Exec")), "it calls no old step"
+            assert colour not in unit, "every user can read it"
+
+
+@pytest.mark.parametrize(("release", "group"), [("0.8.0", "notes")])
+def test_a_unit_that_cannot_be_rendered_is_not_brought_back(node):
+    node.load("updated")
+    shutil.rmtree(node.at(STORE))
+    with pytest.raises(ProvisionError, match="no longer has the earlier image or settings of notes"):
+        actions.build_rollback_update(UpdateFiles(node.node(), node.group), "20270101-000000", "1", with_data=False)
 
 
 @each_record
