@@ -9,6 +9,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.inventory.app_parts import AppUrls
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.section import Expansion, Section
+from picluster.inventory.service_spec import APP_KEYS
 from picluster.inventory.value_reader import Table
 
 URL = re.compile(r"https?://[\w.-]+(?::\d{1,5})?(?:/\S*)?")
@@ -36,7 +37,7 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     """
     if not apps_of(inventory) or root.findings.mistakes:
         return inventory
-    from picluster.apps.compose.inventory_text import format_app_sections  # noqa: PLC0415  as above
+    from picluster.apps.compose.inventory_text import add_app_sections  # noqa: PLC0415  as above
     from picluster.apps.needs import list_app_needs  # noqa: PLC0415  as above
     from picluster.runtime.places import GATEWAY  # noqa: PLC0415  as above
     from picluster.services.links.calls import list_links  # noqa: PLC0415  as above
@@ -50,10 +51,7 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
             problem = f"{link.caller.name} cannot reach {link.target}, which is open only to containers on the same Pi"
             fix = f'Set address = "{link.callee.address}" in [apps.{link.caller.app}]'
         root.findings.warn(("apps", link.caller.app, "compose"), problem, fix)
-    settings = (
-        replace(setting, sections=format_app_sections(setting)) if isinstance(setting, AppSource) else setting
-        for setting in inventory.settings
-    )
+    settings = (add_app_sections(one) if isinstance(one, AppSource) else one for one in inventory.settings)
     return replace(inventory, settings=(*settings, *list_app_needs(inventory, root.findings.source)))
 
 
@@ -81,7 +79,7 @@ PART = Section(
             "old_address",
             "old_ports",
             "calls",
-            "priority",
+            *(key.name for key in APP_KEYS.values()),
             "url",
             "services",
             "timers",

@@ -95,12 +95,29 @@ def replace_in_section(section: Mapping[str, Any], replace: Replacement) -> dict
         keys["environment"] = replace_in_variables(keys["environment"], replace)
     if keys.get("options"):
         keys["options"] = replace_in_options(keys["options"], replace)
+    if keys.get("container"):
+        keys["container"] = _replace_in_description(keys["container"], replace)
     for key in ("command", "ready"):
         if keys.get(key):
             keys[key] = replace(key, keys[key])
     if (keys.get("check") or {}).get("inside"):
         keys["check"] = {**keys["check"], "inside": replace("check", keys["check"]["inside"])}
     return keys
+
+
+def _replace_in_description(description: Mapping[str, Any], replace: Replacement) -> dict[str, Any]:
+    """The values have the same keys and forms as if they were options."""
+    fields = dict(description)
+    if entrypoint := fields.get("entrypoint"):
+        [text] = replace("--entrypoint", [json.dumps(entrypoint)])
+        fields["entrypoint"] = json.loads(text) if text.startswith("[") else [text]
+    for field, option in (("labels", "--label"), ("annotations", "--annotation")):
+        if field in fields:
+            fields[field] = [
+                [name, value if name.startswith("picluster.") else replace(f"{option} {name}", [value])[0]]
+                for name, value in fields[field]
+            ]
+    return fields
 
 
 def format_values(values: Values) -> bytes:

@@ -7,7 +7,7 @@ import json
 import posixpath
 import re
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import field
 
 from picluster.core.frozen import frozen_dataclass
@@ -22,9 +22,6 @@ from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
 
 LONGEST_NAME = 32
-COMPOSE_LINE = re.compile(r"^# picluster: the app (\S+) is made from (\".*\")$", re.MULTILINE)
-"""The line that names an app's Compose file in the nodes' inventory. It is a comment, so earlier releases accept it."""
-FILES_LINE = re.compile(r"^# picluster: the app (\S+) has the files (\[.*\])$", re.MULTILINE)
 ORIGIN = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+)(?::([^:]+))?")
 """A machine as for ssh, and the name of a project there."""
 
@@ -111,7 +108,9 @@ class AppSource:
     exports: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The folders of file servers that its Compose file names, by their mount points."""
     sections: str = ""
-    """The TOML text of all sections that the app stands for, for nodes and people."""
+    """The TOML text of all sections that the app stands for, for people."""
+    node_sections: str = field(default="", kw_only=True)
+    """The same for nodes, with typed containers."""
     timers: tuple[TimedCommand, ...] = ()
     log_allowances_mb: Mapping[str, int] = field(default_factory=dict, hash=False)
     """How much of their logs the nodes keep, for the services whose Compose file says so."""
@@ -156,26 +155,6 @@ def has_own_backup(inventory: Inventory, service: Service) -> bool:
     """A container without mounts has its layer in the backups of its app's other containers, if those have any."""
     parts = (part for part in inventory.services if part.app == service.app)
     return bool(service.mounted_volumes or (service.volumes and not any(part.mounted_volumes for part in parts)))
-
-
-def format_compose_comment(app: str, path: str) -> str:
-    """Return the comment that tells nodes from which Compose file an app is made."""
-    return f"# picluster: the app {app} is made from {json.dumps(posixpath.normpath(path))}\n"
-
-
-def parse_compose_comments(text: str) -> dict[str, str]:
-    """Return the path of each app's Compose file, from the comments in an inventory as nodes get it."""
-    return {app: json.loads(path) for app, path in COMPOSE_LINE.findall(text)}
-
-
-def format_files_comment(app: str, files: Sequence[str]) -> str:
-    """Return the comment by which nodes remember an app's `OptionalFiles.present`."""
-    return f"# picluster: the app {app} has the files {json.dumps(list(files))}\n"
-
-
-def parse_files_comments(text: str) -> dict[str, list[str]]:
-    """Return the files of each app. An app that a release before 0.7.0 has installed has no entry."""
-    return {app: json.loads(files) for app, files in FILES_LINE.findall(text)}
 
 
 def part_name(app: str, part: str, main: str = "") -> str:

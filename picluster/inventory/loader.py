@@ -6,7 +6,9 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import lru_cache
+from typing import Any
 
 from picluster import features
 from picluster.core.frozen import frozen_dataclass, replace
@@ -15,7 +17,7 @@ from picluster.errors import InventoryError, Mistake
 from picluster.features import load_feature_parts
 from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_old_addresses, check_unique_addresses, read_addresses
-from picluster.inventory.apps import apps_of, format_compose_comment, format_files_comment
+from picluster.inventory.apps import apps_of
 from picluster.inventory.failover import read_timing
 from picluster.inventory.keys import collect_inventory_keys
 from picluster.inventory.network import read_network
@@ -26,10 +28,15 @@ from picluster.inventory.system import read_system
 from picluster.inventory.toml.hidden_values import hide_variables
 from picluster.inventory.toml.positions import scan_statements
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
+from picluster.inventory.toml.writer import write_section
 from picluster.inventory.value_reader import Findings, Table, check_name
 
 HIGHEST_EPOCH = 2**32 - 1
 LOGIN_SECTIONS = ("cluster", "network", "access", "nodes", "quorum")
+FORMAT_LINE = "format = 2\n"
+"""The first line of a node's inventory that has `APP_FILES`, or a service with the key `container`."""
+APP_FILES = "app_files"
+"""For each app, the path of its Compose file as `compose`, and its `OptionalFiles.present` as `files`."""
 
 
 def load(text: str, source: str) -> Inventory:
@@ -83,15 +90,12 @@ class LoadedInventory:
         """Return the inventory as nodes get it: the owner's text, with each app replaced by the sections that it stands
         for, and without the values of variables. Raises InventoryError if that is too large."""
         text = hide_variables(self._text, self._findings.source)
-        if self._expansion is not None:
-            apps = apps_of(self.inventory).values()
-            origins = (
-                format_compose_comment(app.name, app.compose) + format_files_comment(app.name, app.optional_files.present)
-                for app in apps
-            )
-            text = "\n".join(
-                [_remove_apps(normalize_toml_text(text)).rstrip("\n") + "\n", *(app.sections for app in apps), *origins]
-            )
+        apps = apps_of(self.inventory)
+        if apps or _has_typed_services(text):
+            files = {app.name: {"compose": app.compose, "files": app.optional_files.present} for app in apps.values()}
+            sections = [*(app.node_sections for app in apps.values())]
+            sections += (write_section((APP_FILES, name), keys) for name, keys in files.items())
+            text = "\n".join([FORMAT_LINE + _remove_apps(normalize_toml_text(text), apps).strip("\n") + "\n", *sections])
         content = text.encode(errors="surrogateescape")
         if len(content) > MAX_INVENTORY_BYTES:
             problem = f"is larger than {MAX_INVENTORY_BYTES >> 20} MiB with the settings of its apps"
@@ -118,7 +122,7 @@ def load_with_details(text: str, source: str) -> LoadedInventory:
 def _read_text(text: str, source: str) -> LoadedInventory:
     if reading := _read_without_apps(text, source, features.FEATURES):
         return reading
-    content = parse_toml(normalize_toml_text(text), source)
+    content = _parse_settings(text, source)
     [expand] = [part.expand for part in load_feature_parts("inventory", Section) if part.expand]
     expansion = expand(Table(Findings(source, normalize_toml_text(text), collect_inventory_keys()), content), content)
     findings = Findings(source, normalize_toml_text(text), collect_inventory_keys(), expansion.origins)
@@ -133,11 +137,21 @@ def _read_without_apps(text: str, source: str, _features: tuple[str, ...]) -> Lo
 
     Such an inventory depends on no other file, and `up` gets the same text from each node.
     """
-    content = parse_toml(normalize_toml_text(text), source)
+    content = _parse_settings(text, source)
     if "apps" in content:
         return None
     findings = Findings(source, normalize_toml_text(text), collect_inventory_keys())
     return LoadedInventory(_read_sections(Table(findings, content), ()), text, findings, None)
+
+
+def _parse_settings(text: str, source: str) -> dict[str, Any]:
+    return {kind: table for kind, table in parse_toml(normalize_toml_text(text), source).items() if kind != APP_FILES}
+
+
+def _has_typed_services(text: str) -> bool:
+    """`services import` may write the key `container`, and a copy of a node's inventory has it."""
+    tables = parse_toml(normalize_toml_text(text), "") if "container" in text or APP_FILES in text else {}
+    return APP_FILES in tables or any("container" in keys for keys in tables.get("services", {}).values())
 
 
 def _refuse_inline_tables(findings: Findings, text: str, kinds: set[str]) -> None:
@@ -151,12 +165,12 @@ def _refuse_inline_tables(findings: Findings, text: str, kinds: set[str]) -> Non
             findings.add(statement.path, "apps cannot add to an inline table", f"Use sections such as [{kind}.NAME]")
 
 
-def _remove_apps(text: str) -> str:
-    """Return the text with all `[apps]` sections blanked out, so that the other lines keep their numbers."""
+def _remove_apps(text: str, names: Collection[str]) -> str:
+    """Return the text with its format and all that is about these apps blanked out."""
     pieces = []
     position = 0
     for statement in scan_statements(text):
-        if statement.path[:1] == ("apps",):
+        if statement.path[0] in ("apps", "format") or statement.path[:2] in ((APP_FILES, name) for name in names):
             pieces.append(text[position : statement.begin] + "\n" * text.count("\n", statement.begin, statement.end))
             position = statement.end
     return "".join(pieces) + text[position:]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from copy import deepcopy
 from dataclasses import field, replace
 from functools import lru_cache
@@ -11,13 +11,8 @@ from typing import Any
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError
-from picluster.inventory.apps import (
-    format_compose_comment,
-    format_files_comment,
-    parse_compose_comments,
-    parse_files_comments,
-)
-from picluster.inventory.loader import load
+from picluster.inventory.loader import APP_FILES, FORMAT_LINE, load
+from picluster.inventory.migrations import format_app_comments, parse_app_comments
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 from picluster.inventory.toml.writer import write_toml
 
@@ -27,25 +22,27 @@ Table = Mapping[str, Any]
 
 @frozen_dataclass
 class StoredInventory:
-    """The tables of an inventory, or of a part of one. They keep the owner's keys, which earlier releases can read."""
+    """The tables of an inventory, or of a part of one."""
 
     tables: Table
-    compose_files: Mapping[str, str] = field(default_factory=dict)
-    """The path of each app's Compose file."""
-    app_files: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """The files that each app was made from."""
+    app_files: Mapping[str, Table] = field(default_factory=dict)
+    """The sections of `APP_FILES`."""
+    is_typed: bool = field(default=False, compare=False)
+    """Whether it was read in format 2. Otherwise it keeps format 1 until it gets a typed service."""
 
     @classmethod
     def read(cls, text: str) -> StoredInventory:
         """Parse the text of an inventory as nodes store it. Raises InventoryError."""
         text = normalize_toml_text(text)
-        return cls(parse_toml(text, SOURCE), parse_compose_comments(text), parse_files_comments(text))
+        tables = parse_toml(text, SOURCE)
+        app_files = parse_app_comments(text) | tables.pop(APP_FILES, {})
+        return cls(tables, app_files, text.startswith(FORMAT_LINE))
 
     def to_text(self) -> str:
-        """Return the TOML text that nodes store, with comments that name each app's files."""
-        comments = [format_compose_comment(app, path) for app, path in self.compose_files.items()]
-        comments += [format_files_comment(app, files) for app, files in self.app_files.items()]
-        return write_toml(self.tables) + "".join(comments)
+        """Return the TOML text that nodes store."""
+        if self.is_typed or any("container" in keys for keys in self.services.values()):
+            return FORMAT_LINE + write_toml({**self.tables, **({APP_FILES: self.app_files} if self.app_files else {})})
+        return write_toml(self.tables) + format_app_comments(self.app_files)
 
     @property
     def services(self) -> Mapping[str, Table]:
@@ -60,11 +57,8 @@ class StoredInventory:
 
     def with_files_of(self, apps: Collection[str], source: StoredInventory) -> StoredInventory:
         """Return a copy that names those files for these apps that `source` names."""
-        compose_files = {app: path for app, path in source.compose_files.items() if app in apps}
         app_files = {app: files for app, files in source.app_files.items() if app in apps}
-        return replace(
-            self, compose_files={**self.compose_files, **compose_files}, app_files={**self.app_files, **app_files}
-        )
+        return replace(self, app_files={**self.app_files, **app_files})
 
     def with_volume_copy(self, volume: str, address: str, node: str) -> StoredInventory:
         """Return an inventory with the node added to the volume's `nodes` and the address's `candidates`. A list that is
@@ -83,6 +77,15 @@ class StoredInventory:
     def with_app(self, app: str, source: StoredInventory) -> StoredInventory:
         """Return a copy in which the app's services are replaced by those that it has in `source`."""
         return self.with_services(source.extract_app(app).services, without=self.extract_app(app).services)
+
+
+@lru_cache(maxsize=16)
+def read_app_files(text: str) -> Mapping[str, Table]:
+    """Return the sections of `APP_FILES` in a node's inventory; none if that is damaged."""
+    try:
+        return StoredInventory.read(text).app_files
+    except InventoryError:
+        return {}
 
 
 @lru_cache(maxsize=16)

@@ -14,7 +14,7 @@ from picluster.inventory.app_parts import group_services_into_apps
 from picluster.inventory.apps import AppSource, apps_of, part_name
 from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Section
-from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.service_spec import PLAIN_KEYS, ServiceSpec
 from picluster.inventory.stored import SOURCE as INSTALLED_SOURCE
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.addresses import explain_unusable_address
@@ -278,7 +278,7 @@ def add_services_to_inventory(root: Table, inventory: Inventory) -> Inventory:
         for setting in inventory.settings
     )
     inventory = replace(inventory, configuration=configuration, services=services, settings=settings)
-    # A node's inventory may come from picluster 0.8.0, and `up` has to read it to replace it.
+    # A stored inventory may exceed this limit, and `up` has to read it to replace it.
     if root.findings.source != INSTALLED_SOURCE and (excess := explain_too_many_addresses(inventory)):
         root.findings.add((old_addresses.KEY,), *excess)
     return add_dhcp_settings(inventory, specs, sections)
@@ -311,9 +311,10 @@ PART = Section(
         **old_addresses.KEYS,
         "services.*": (
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
-            *("node_files", "local_domain", "dhcp_range", "memory_mb", "start_s", "stop_s", "watch_s"),
+            *("node_files", "local_domain", "dhcp_range"),
             *("image", "command", "network", "ports", "environment", "volumes", "options", "ready", "oneshot", "dump"),
-            *("ports_at", "shares", "app", "restart", "essential", "seeds", "rehearse", "door_ports", "held", "priority"),
+            *("ports_at", "shares", "app", "restart", "seeds", "door_ports", "container"),
+            *(key.name for key in PLAIN_KEYS.values()),
         ),
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.inventory.apps import AppSource
@@ -13,10 +14,14 @@ from picluster.services.sections.writer import write_spec
 SHORT_LEASE = "lease_ms = 3_000                     # fails over one second sooner; on Wi-Fi use 4_000\n"
 
 
-def format_app_sections(app: AppSource) -> str:
-    """Return the TOML text of the address, volume and services that an app stands for, without private values."""
-    sections = [write_section(path, values) for path, values in app.other_sections.items()]
-    return "\n".join([*sections, *(write_spec(spec, make_hider) for spec in app.specs)])
+def add_app_sections(app: AppSource) -> AppSource:
+    """Return the app with the TOML text of the address, volume and services that it stands for, without private values."""
+    others = [write_section(path, values) for path, values in app.other_sections.items()]
+
+    def format_sections(*, is_typed: bool) -> str:
+        return "\n".join([*others, *(write_spec(spec, make_hider, is_typed=is_typed) for spec in app.specs)])
+
+    return replace(app, sections=format_sections(is_typed=False), node_sections=format_sections(is_typed=True))
 
 
 def format_imported_sections(

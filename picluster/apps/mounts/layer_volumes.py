@@ -9,7 +9,7 @@ from typing import Any
 from picluster.core.model.containers import Container
 from picluster.inventory.service_spec import MountSpec, ServiceSpec
 from picluster.inventory.value_reader import Table
-from picluster.services.layers.places import LAYER_FOLDERS, LAYER_VOLUMES, STORED_TARGET
+from picluster.services.layers.places import LAYER_FOLDERS, LAYER_VOLUMES
 from picluster.volumes.inventory import DURATION
 
 
@@ -66,6 +66,6 @@ def place_layers(specs: Sequence[ServiceSpec], names: Collection[str], own_volum
 
     def add_layer(spec: ServiceSpec) -> ServiceSpec:
         volume = (*list_volumes(spec.mounts), *list_volumes(mounts), spare)[0]
-        return replace(spec, layer=MountSpec(volume, f"{LAYER_FOLDERS}/{spec.name}", STORED_TARGET))
+        return replace(spec, layer=MountSpec(volume, f"{LAYER_FOLDERS}/{spec.name}"))
 
     return [add_layer(spec) if spec.name in names else spec for spec in specs]

@@ -35,6 +35,7 @@ from picluster.controller.edits.requests import (
 )
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
+from picluster.controller.migrations import fit_to_installed
 from picluster.core.app_marks import AppPlace
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode
@@ -203,12 +204,13 @@ class EditGuard:
         if not verdict.nodes:
             return False
         if verdict.carries:
+            text = fit_to_installed(self.text.encode(), (holdings.text for holdings in situation.seen.values())).decode()
             names = [
                 volume.name for carry in verdict.carries if not carry.folders for volume in (carry.home.volume, carry.to)
             ]
             try:
                 self._run_step(
-                    verdict.nodes, lambda node: SwitchVolumes(self.who, names, self.text, self._list_source_disks(node))
+                    verdict.nodes, lambda node: SwitchVolumes(self.who, names, text, self._list_source_disks(node))
                 )
             except ProvisionError as error:
                 raise ProvisionError(f"{error}\n{self._describe_unfinished_edit()}") from error

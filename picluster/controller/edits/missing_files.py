@@ -13,8 +13,8 @@ from picluster.controller.edits.findings import RefusalCode, join_unique_names
 from picluster.controller.edits.holdings import Holdings
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ProvisionError
-from picluster.inventory.apps import AppSource, apps_of, parse_compose_comments, parse_files_comments
-from picluster.inventory.stored import read_installed
+from picluster.inventory.apps import AppSource, apps_of
+from picluster.inventory.stored import read_app_files, read_installed
 from picluster.provision.plan import Refusal
 
 ADVICE = "Copy it from the computer that has it. To continue without it, create an empty file in its place"
@@ -29,7 +29,7 @@ def refuse_missing_files(asked: Inventory, nodes: Iterable[Holdings]) -> Iterato
     apps = apps_of(asked)
     for app in apps.values():
         for text in installed_texts:
-            compose_paths = parse_compose_comments(text)
+            compose_paths = {name: keys.get("compose") for name, keys in read_app_files(text).items()}
             earlier_names = [name for name, path in compose_paths.items() if path == app.compose and name not in apps]
             if name := app.name if app.name in compose_paths else next(iter(earlier_names), ""):
                 for reason in _explain_missing_files(app, name, asked, text):
@@ -44,7 +44,7 @@ def require_app_files(asked: Inventory, nodes: Iterable[Holdings]) -> None:
 
 
 def _explain_missing_files(app: AppSource, installed_name: str, asked: Inventory, text: str) -> Iterator[str]:
-    files = parse_files_comments(text).get(installed_name)
+    files = read_app_files(text)[installed_name].get("files")
     for file in sorted(app.optional_files.absent.intersection(files or ())):
         yield f"{app.name} was installed with the file {_locate_file(app, file)}, which is missing on this machine"
     if files is None and ".env" in app.optional_files.absent and (names := _list_changed_variables(app, asked, text)):

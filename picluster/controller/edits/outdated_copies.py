@@ -21,6 +21,7 @@ from typing import Any
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.stored import StoredInventory, Table
+from picluster.services.migrations import spell_containers
 
 Digests = Mapping[str, str]
 """The digest of each setting, by `[SECTION]`, a tab and the key; or by the words for a file, such as `the image nginx`."""
@@ -234,10 +235,10 @@ def _record_change(newest: AppliedSettings, author: AppliedSettings, digests: Di
 
 
 def digest_inventory(text: str) -> Digests:
-    """Return the digests of an inventory's keys. `text` is the inventory as nodes get it."""
+    """Return the digests of an inventory's keys. `text` is the inventory as nodes get it, in any format."""
     return {
         name: hashlib.sha256(json.dumps(value, sort_keys=True, default=str).encode()).hexdigest()[:16]
-        for name, value in _list_settings(StoredInventory.read(text).tables)
+        for name, value in _list_settings(spell_containers(StoredInventory.read(text)).tables)
     }
 
 

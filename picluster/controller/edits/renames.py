@@ -14,7 +14,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, Mount, Volume, is_within
 from picluster.core.model.services import Service
 from picluster.inventory.apps import apps_of
-from picluster.inventory.stored import StoredInventory
+from picluster.inventory.stored import read_app_files
 
 
 @frozen_dataclass
@@ -115,8 +115,8 @@ def _is_renamed_form(situation: EditSituation, old: Service, new: Service) -> bo
     source = apps_of(situation.asked).get(new.app)
     if source is None or _strip_app_name(old) != _strip_app_name(new):
         return False
-    installed = (StoredInventory.read(holdings.text) for holdings in situation.seen.values() if holdings.inventory)
-    return any(inventory.compose_files.get(old.app) == source.compose for inventory in installed)
+    installed = (read_app_files(holdings.text) for holdings in situation.seen.values() if holdings.inventory)
+    return any(apps.get(old.app, {}).get("compose") == source.compose for apps in installed)
 
 
 def _strip_app_name(service: Service) -> str:

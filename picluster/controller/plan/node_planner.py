@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
+from picluster.controller.migrations import fit_to_nodes
 from picluster.controller.plan.desired_state import build_fact_question, list_desired_resources
 from picluster.controller.plan.preflight import describe_lack_of_space, find_obstacle, list_node_notes
 from picluster.core.frozen import frozen_dataclass
@@ -137,7 +138,9 @@ class NodePlanner:
         """Return the changes that the node needs, with the wheels and images that `prepare` has found for it."""
         wheels = self._wheels.get(node.name, ())
         digest = hashlib.sha256(" ".join(wheel.digest for wheel in wheels).encode()).hexdigest()
-        material = replace(self._material, wheels=wheels, software=digest, images=self._images.get(node.name))
+        text = fit_to_nodes(self._material.inventory_text, self._facts | {node.name: facts}, self._inventory.node_names)
+        images = self._images.get(node.name)
+        material = replace(self._material, inventory_text=text, wheels=wheels, software=digest, images=images)
         asked = self._asked[node.name]
         plan = build_node_plan(self._inventory, node, material, facts, now_s=asked.now_s, asked=asked.question)
         return replace(

@@ -39,7 +39,7 @@ def to_plain(value: object) -> Plain:
 def from_plain(kind: type[Value], data: Plain) -> Value:
     """Rebuild a value of the type `kind` from JSON data. This is the inverse of `to_plain`.
 
-    Supports dataclasses, enums, tuples of one kind, optional values, and the types of JSON. Raises TypeError or ValueError
+    Supports dataclasses, enums, tuples, optional values, and the types of JSON. Raises TypeError or ValueError
     where the data does not fit, as with an agent of another version.
     """
     return cast("Value", _build_reader(cast("Any", kind))(data))
@@ -68,6 +68,8 @@ def _build_reader(kind: Any) -> Reader:
         read = _build_reader(next(argument for argument in get_args(kind) if argument is not type(None)))
         return lambda data: None if data is None else read(data)
     if get_origin(kind) is tuple:
+        if ... not in get_args(kind):
+            return partial(_read_mixed_tuple, kind, tuple(map(_build_reader, get_args(kind))))
         return partial(_read_tuple, kind, _build_reader(get_args(kind)[0]))
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
         return kind
@@ -81,6 +83,12 @@ def _read_tuple(kind: Any, read: Reader, data: Plain) -> object:
     `kind` is the tuple's type, and is only named in that error.
     """
     return tuple(map(read, data)) if isinstance(data, list) else _require_type(kind, (), data)
+
+
+def _read_mixed_tuple(kind: Any, readers: tuple[Reader, ...], data: Plain) -> object:
+    if not isinstance(data, list):
+        return _require_type(kind, (), data)
+    return tuple(read(item) for read, item in zip(readers, data, strict=True))
 
 
 def _read_dataclass(kind: Any, accepted_types: Any, data: Plain) -> object:

@@ -10,7 +10,7 @@ from picluster.inventory.value_reader import BARE_KEY
 
 WIDEST_LIST = 110
 """A list with more characters gets a line for each item."""
-MOST_INLINE_VARIABLES = 2
+MOST_INLINE_KEYS = 2
 
 
 def write_toml(tables: Mapping[str, object]) -> str:
@@ -29,11 +29,12 @@ def _format_sections(path: KeyPath, keys: Mapping[str, object]) -> Iterator[str]
 
 
 def write_section(path: KeyPath, keys: Mapping[str, object]) -> str:
-    """Return the TOML text of one section with its header. A long `environment` follows as a section of its own."""
-    variables = keys.get("environment")
-    if isinstance(variables, Mapping) and len(variables) > MOST_INLINE_VARIABLES and len(path) == 2:
-        other_keys = {key: value for key, value in keys.items() if key != "environment"}
-        return write_section(path, other_keys) + write_section((*path, "environment"), variables)
+    """Return the TOML text of one section with its header. A long `environment` or `container` follows as a section of its
+    own."""
+    for name in ("container", "environment") if len(path) == 2 else ():
+        if isinstance(table := keys.get(name), Mapping) and len(table) > MOST_INLINE_KEYS:
+            other_keys = {key: value for key, value in keys.items() if key != name}
+            return write_section(path, other_keys) + write_section((*path, name), table)
     heading = f"[{'.'.join(map(_format_key, path))}]\n" if path else ""
     return heading + "".join(f"{_format_key(key)} = {format_value(value)}\n" for key, value in keys.items())
 

@@ -6,7 +6,6 @@ This is the only code that parses Podman's arguments. `picluster.services.contai
 from __future__ import annotations
 
 import csv
-import ipaddress
 import json
 import re
 from collections import deque
@@ -20,12 +19,9 @@ from picluster.core.model.containers import (
     Container,
     Device,
     Host,
-    Links,
-    Network,
     NetworkMode,
     PodmanOption,
     PortRange,
-    Spelling,
     Tmpfs,
     Ulimit,
     UnmanagedMount,
@@ -33,14 +29,7 @@ from picluster.core.model.containers import (
 from picluster.core.unit_steps import SECRET_WORD
 from picluster.runtime.places import INTERNAL
 from picluster.services.containers import limits
-from picluster.services.containers.option_names import (
-    ALIASES,
-    IMPLIED_ADDRESS,
-    IMPLIED_HOSTS,
-    KNOWN_OPTIONS,
-    LINKS,
-    SWITCHES,
-)
+from picluster.services.containers.option_names import ALIASES, KNOWN_OPTIONS, SWITCHES
 
 PORTS = re.compile(
     r"(?:(?:(?:\[(?P<ipv6>[0-9a-fA-F.]*:[0-9a-fA-F:.]*)\]|(?P<ipv4>[0-9.]+)):)?(?P<outer>[0-9-]*):)?"
@@ -64,13 +53,6 @@ def read_options(container: Container, arguments: Sequence[str]) -> Container:
         except ValueError:
             container = _extend_field(container, "unknown_options", [option])
     return container
-
-
-def read_spelling(arguments: Sequence[str]) -> Spelling:
-    """Return the options as the owner has written them, without the annotations that picluster has added."""
-    return Spelling(
-        tuple(argument for argument in arguments if not argument.startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS, LINKS)))
-    )
 
 
 def _split_options(arguments: Sequence[str]) -> Iterator[PodmanOption]:
@@ -115,8 +97,6 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
         return _set_field(container, "network.mode", NetworkMode.NONE)
     if option.name == "--annotation" and value.partition("=")[0] == INTERNAL:
         return _set_field(container, "network.is_internal", value=True)
-    if str(option).startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS, LINKS)):
-        return replace(container, network=_apply_network_annotation(container.network, str(option)))
     if option.name.startswith("--health") and option.name[2:] in KNOWN_OPTIONS:
         return _extend_field(container, "podman_health", [option])
     if option.name in SINGLE_VALUES:
@@ -127,29 +107,6 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
         items = value.split(",") if option.name in COMMA_SEPARATED else [value]
         return _extend_field(container, field, [parse(item) for item in items])
     raise ValueError("it is unknown")
-
-
-def _apply_network_annotation(network: Network, annotation: str) -> Network:
-    """Return the network with the links, the address or the hosts that one of picluster's own annotations carries."""
-    if annotation.startswith(LINKS):
-        return replace(network, links=_parse_links(annotation.removeprefix(LINKS)))
-    if annotation.startswith(IMPLIED_ADDRESS):
-        return replace(network, address=annotation.removeprefix(IMPLIED_ADDRESS), is_address_implied=True)
-    return replace(network, implied_hosts=tuple(map(_parse_host, annotation.removeprefix(IMPLIED_HOSTS).split())))
-
-
-def _parse_links(text: str) -> Links:
-    """Parse the JSON of the annotation that describes a container's links to other apps. Raises ValueError."""
-    try:
-        fields = json.loads(text)
-        return Links(
-            tuple((str(network), str(name)) for network, name in fields.get("names", ())),
-            tuple((str(host), int(port)) for host, port in fields.get("calls", ())),
-            str(ipaddress.IPv4Address(fields["old_address"])) if "old_address" in fields else "",
-            tuple(map(int, fields.get("old_ports", ()))),
-        )
-    except (AttributeError, TypeError) as error:
-        raise ValueError("these are not valid links") from error
 
 
 def _set_field(container: Container, field: str, value: Any) -> Container:

@@ -7,20 +7,22 @@ from collections.abc import Iterator
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.core.model.containers import Container, Network, NetworkMode, Port, Seed, Spelling
+from picluster.core.model.containers import Container, Network, NetworkMode, Port, Seed
 from picluster.core.model.services import Check, CheckKind, RunMode
-from picluster.inventory.service_spec import MountSpec, ServiceSpec
+from picluster.inventory.service_spec import PLAIN_KEYS, MountSpec, ServiceSpec, read_plain_keys
 from picluster.inventory.system import read_packages
 from picluster.inventory.value_reader import Table, quote_value
 from picluster.services.containers.inventory import is_argument
-from picluster.services.containers.option_reader import read_options, read_spelling
-from picluster.services.layers.places import STORED_TARGET
+from picluster.services.containers.podman_command import spell_options
+from picluster.services.migrations import convert_spec
+from picluster.services.sections.description import parse_description
 
 CONTAINER_KEYS = (
     "command",
     "network",
     "environment",
     "options",
+    "container",
     "ready",
     "oneshot",
     "ports_at",
@@ -37,6 +39,7 @@ HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?")
 IMAGE_EXAMPLE = '"eclipse-mosquitto:2"'
 DEVICES_EXAMPLE = '["/dev/serial/by-id/usb-ITead_Sonoff-if00"]'
 FILES_EXAMPLE = '{ "/etc/dnsmasq.d/home.conf" = "names/home.conf" }'
+CONTAINER_ADVICE = "Only picluster writes this key. Use options for your own settings"
 MOUNT_ADVICE = 'Specify the volume and the container path, as in "home:/config"; append :ro for read-only'
 
 
@@ -46,7 +49,7 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
 
     Tables, `options`, `volumes` and `after` add to the base. Any other key replaces its value.
     """
-    container = _read_container(section, base.container)
+    container, layer = _read_container(section, base.container)
     check = base.check
     if "check" in section:
         check, health = _read_check(section)
@@ -57,8 +60,8 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
     ports_at = section.read_choice("ports_at", ("node", "address"), "address" if base.has_ports_at_address else "node")
     mounts = [mount for mount in _read_mounts(section) if mount not in base.mounts]
     usual_restart = "" if container and container.oneshot else base.restart
-    return ServiceSpec(
-        base.name,
+    spec = replace(
+        base,
         unit="" if container or "image" in section else _read_unit(section, base.name),
         run=RunMode(section.read_choice("run", tuple(run.value for run in RunMode), base.run.value)),
         address=section.read_string("address", '"web"') if "address" in section else base.address,
@@ -66,8 +69,8 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         ports=tuple(_read_ports(section)) if "ports" in section else base.ports,
         has_ports_at_address=ports_at == "address",
         door_ports=base.door_ports or _read_proxy_ports(section),
-        mounts=(*base.mounts, *(mount for mount in mounts if mount.target != STORED_TARGET)),
-        layer=next((mount for mount in mounts if mount.target == STORED_TARGET), base.layer),
+        mounts=(*base.mounts, *mounts),
+        layer=layer or base.layer,
         seeds=tuple({(seed.volume, seed.path): seed for seed in (*base.seeds, *_read_seeds(section))}.values()),
         packages=read_packages(section, '["dnsmasq"]') if "packages" in section else base.packages,
         devices=(section.read_names("devices", DEVICES_EXAMPLE) or ()) if "devices" in section else base.devices,
@@ -76,20 +79,14 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         secrets=_read_pairs(section, "secrets", '{ "/etc/app/password" = "app-password" }', base.secrets),
         after=tuple(dict.fromkeys((*base.after, *(section.read_names("after", '["database"]') or ())))),
         check=check,
-        memory_mb=section.read_integer("memory_mb", 0, 1 << 20, base.memory_mb),
-        start_s=section.read_integer("start_s", 1, 3_600, base.start_s),
-        stop_s=section.read_integer("stop_s", 1, 600, base.stop_s),
-        watch_s=section.read_integer("watch_s", 0, 3_600, base.watch_s),
         dump=section.read_string("dump", '"pg_dumpall --file=$PGDATA/dump.sql"') or base.dump,
         app=section.read_string("app", '"immich"') or base.app,
         restart=section.read_string("restart", '"on-failure"') or usual_restart,
-        essential=section.read_flag("essential", default=True) if "essential" in section else base.essential,
-        is_rehearsed=section.read_flag("rehearse", default=False) if "rehearse" in section else base.is_rehearsed,
-        is_held=section.read_flag("held", default=base.is_held),
-        priority=section.read_integer("priority", 0, 100, 0) if "priority" in section else base.priority,
         local_domain=section.read_string("local_domain", '"lan"'),
         dhcp_range=section.read_string("dhcp_range", '"192.168.1.100-192.168.1.199"'),
+        **read_plain_keys(section, base, PLAIN_KEYS),
     )
+    return convert_spec(spec)
 
 
 def _read_unit(section: Table, service: str) -> str:
@@ -110,8 +107,8 @@ def _read_unit(section: Table, service: str) -> str:
     return unit
 
 
-def _read_container(section: Table, base: Container | None) -> Container | None:
-    """Return the container that the section's keys describe on top of `base`, or None if the service has no image. Mistakes
+def _read_container(section: Table, base: Container | None) -> tuple[Container | None, MountSpec | None]:
+    """Return the container that the section's keys describe on top of `base`, and its layer; None without an image. Mistakes
     are recorded in `section`, such as a container's keys without an image, or `unit` with one."""
     image = section.read_string("image", IMAGE_EXAMPLE)
     container = base if image is None else replace(base or Container(image), image=image)
@@ -119,7 +116,7 @@ def _read_container(section: Table, base: Container | None) -> Container | None:
         for key in CONTAINER_KEYS:
             if key in section and "image" not in section:
                 section.add(key, "this key applies only to containers", f"Add image = {IMAGE_EXAMPLE}, or delete it")
-        return None
+        return None, None
     if "unit" in section:
         section.add("unit", "a container gets its own unit", "Delete either unit or image")
     options = (
@@ -127,6 +124,12 @@ def _read_container(section: Table, base: Container | None) -> Container | None:
         if "options" in section
         else ()
     )
+    layer = None
+    if table := section.read_table("container", CONTAINER_ADVICE):
+        try:
+            container, layer = parse_description(table, container)
+        except (TypeError, ValueError):  # the error may quote a private value
+            section.add("container", "it has an unknown field, or a value of the wrong type", CONTAINER_ADVICE)
     container = replace(
         container,
         command=_read_command(section, "command", '["--verbose"]') or container.command,
@@ -135,18 +138,16 @@ def _read_container(section: Table, base: Container | None) -> Container | None:
         ready=_read_command(section, "ready", '["pg_isready", "-h", "localhost"]') or container.ready,
         oneshot=section.read_flag("oneshot", default=container.oneshot),
         shares=section.read_strings("shares", '["/mnt/nas"]') if "shares" in section else container.shares,
-        spelling=_add_spelling(base, options),
     )
-    return read_options(container, options)
+    return _add_options(container, options) if options else container, layer
 
 
-def _add_spelling(base: Container | None, options: tuple[str, ...]) -> Spelling:
-    """Return the record of how the container's Podman options were written: those of `base`, followed by `options`."""
-    if base is None:
-        return read_spelling(options)
-    from picluster.services.containers.podman_command import spell_options  # noqa: PLC0415  nodes translate no apps
+def _add_options(container: Container, options: tuple[str, ...]) -> Container:
+    """Return the container with these arguments of Podman, and with the record of how they were written."""
+    from picluster.services.containers.option_reader import read_options  # noqa: PLC0415  most nodes get none
 
-    return replace(base.spelling, options=(*spell_options(base), *options)) if options else base.spelling
+    spelling = replace(container.spelling, options=(*spell_options(container), *options))
+    return read_options(replace(container, spelling=spelling), options)
 
 
 def _read_command(section: Table, key: str, example: str) -> tuple[str, ...]:

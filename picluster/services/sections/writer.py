@@ -1,35 +1,35 @@
-"""Writes a `ServiceSpec` as a section in format 1 of the inventory, which nodes with picluster 0.5.0 read too."""
+"""Writes a `ServiceSpec` as a section `[services.NAME]`, for nodes or for people."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
-from dataclasses import asdict
 
-from picluster.core.model.containers import Container, Links, NetworkMode, Port
+from picluster.core.model.containers import Container, NetworkMode, Port
 from picluster.core.model.services import Check, CheckKind
 from picluster.core.private_values import Replacement, replace_in_section
-from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.service_spec import PLAIN_KEYS, ServiceSpec
 from picluster.inventory.toml.writer import write_section
-from picluster.services.containers.option_names import LINKS
-from picluster.services.containers.podman_command import format_implied_options, spell_options
+from picluster.services.containers.podman_command import spell_options
+from picluster.services.sections.description import describe_container
 
 
-def write_spec(spec: ServiceSpec, hide: Callable[[Container], Replacement] | None = None) -> str:
+def write_spec(spec: ServiceSpec, hide: Callable[[Container], Replacement] | None = None, *, is_typed: bool = False) -> str:
     """Return the spec as the TOML section that `read_spec` reads. Keys that have their default are left out.
 
-    `hide` chooses the private values that it lacks.
+    `hide` chooses the private values that it lacks. A section that `is_typed` has the container's fields in place of
+    `options`, unless the owner has written that key: the version's digest depends on those words.
     """
-    defaults = _collect_keys(ServiceSpec(spec.name))
-    keys = {key: value for key, value in _collect_keys(spec).items() if value != defaults[key]}
+    defaults = _collect_keys(ServiceSpec(spec.name), is_typed=False)
+    keys = {key: value for key, value in _collect_keys(spec, is_typed=is_typed).items() if value != defaults[key]}
     if hide and spec.container:
         keys = replace_in_section(keys, hide(spec.container))
     return write_section(("services", spec.name), keys)
 
 
-def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
+def _collect_keys(spec: ServiceSpec, *, is_typed: bool) -> dict[str, object]:
     """Return every key of a `[services.NAME]` section with its value for this spec, also the defaults."""
     container = spec.container or Container("")
+    has_options = not is_typed or bool(container.spelling.options)
     networks = {NetworkMode.HOST: "host", NetworkMode.CONTAINER: f"container:{container.network.owner}"}
     return {
         "unit": spec.unit,
@@ -38,7 +38,7 @@ def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
         "address": spec.address,
         "network": networks.get(container.network.mode),
         "ports": [_write_port(port) for port in dict.fromkeys(spec.ports)],
-        "volumes": [str(mount) for mount in dict.fromkeys((*spec.mounts, spec.layer)) if mount],
+        "volumes": [str(mount) for mount in dict.fromkeys(spec.mounts)],
         "shares": container.shares,
         "packages": spec.packages,
         "devices": spec.devices,
@@ -46,39 +46,23 @@ def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
         "node_files": dict(spec.node_files),
         "secrets": dict(spec.secrets),
         "command": container.command,
-        "memory_mb": spec.memory_mb,
         "after": spec.after,
         "oneshot": container.oneshot,
         "restart": spec.restart,
-        "stop_s": spec.stop_s,
         "ready": container.ready,
         "check": spec.check and _collect_check_keys(spec.check, container.health),
-        "start_s": spec.start_s,
-        "watch_s": spec.watch_s,
+        **{key.name: getattr(spec, name) for name, key in PLAIN_KEYS.items()},
         "ports_at": "address" if spec.has_ports_at_address else "node",
-        "options": (
-            *format_implied_options(container.network),
-            *_write_links(container.network.links),
-            *spell_options(container),
-        ),
+        "options": spell_options(container) if has_options else (),
+        "container": describe_container(container, spec.layer, has_options=has_options),
         "environment": dict(container.environment),
         "app": spec.app,
         "seeds": {f"{seed.volume}/{seed.path}": seed.source + (":ro" if seed.read_only else "") for seed in spec.seeds},
-        "priority": spec.priority,
-        "held": spec.is_held,
-        "rehearse": spec.is_rehearsed,
-        "essential": spec.essential,
         "dump": spec.dump,
         "local_domain": spec.local_domain,
         "dhcp_range": spec.dhcp_range,
         "door_ports": [str(number) for number in spec.door_ports],
     }
-
-
-def _write_links(links: Links) -> list[str]:
-    """Return the entry of `options` that holds the links as JSON, or an empty list if there are none."""
-    fields = {name: value for name, value in asdict(links).items() if value}
-    return [LINKS + json.dumps(fields, separators=(",", ":"))] if fields else []
 
 
 def _write_port(port: Port) -> str:
