@@ -46,7 +46,7 @@ from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, part
 from picluster.inventory.files import read_images_beside
 from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
 from picluster.inventory.section import Expansion
-from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.service_spec import APP_KEYS, ServiceSpec, read_plain_keys
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.inventory import IMAGE
@@ -430,9 +430,9 @@ def _build_service_specs(
             mounts=(*mounts, *list_log_folders(service, mounts)),
             seeds=tuple(_find_seeds(draft, service, all_folders)),
             door_ports=_find_proxy_ports(draft, part, service, sites) if draft.target.own_ports else (),
-            priority=draft.table.read_integer("priority", 0, 100, 0) if "priority" in draft.keys else None,
             is_held="from" in draft.keys,
             is_rehearsed=None if draft.table.read_flag("rehearse", default=True) else False,
+            **read_plain_keys(draft.table, ServiceSpec(service.name), APP_KEYS),
         )
 
 

@@ -28,12 +28,12 @@ from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.verdict import find_service_needing_up
+from picluster.controller.migrations import fit_to_installed
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError, ProvisionError
-from picluster.inventory.apps import parse_files_comments
-from picluster.inventory.stored import read_installed
+from picluster.inventory.stored import read_app_files, read_installed
 from picluster.provision import steps
 from picluster.provision.compare import build_facts_query, compare_resources
 from picluster.provision.facts import AgentFact, Facts
@@ -209,6 +209,8 @@ class _NodePush:
         )
         if facts.units.get(UNIT) is None or facts.units[UNIT].load == "not-found":
             return _StateBeforePush(facts, PushResult(set_up=False, lived=False))
+        content = fit_to_installed(self._files.text, [file_text_of(facts, self._inventory_file.path)])
+        self._inventory_file = replace(self._inventory_file, content=content)
         self._refuse_foreign_or_newer_agent(facts)
         self._refuse_unsafe_edits(facts)
         self._refuse_old_software(facts, shell)
@@ -243,7 +245,7 @@ class _NodePush:
         """Raise ProvisionError if the push would give services other data or another lease, which only `up` does safely, or
         would make the node forget a file of an app that is missing here."""
         text = file_text_of(facts, self._inventory_file.path)
-        if parse_files_comments(self._files.text.decode(errors="replace")) != parse_files_comments(text):
+        if read_app_files(self._files.text.decode(errors="replace")) != read_app_files(text):
             require_app_files(self._files.inventory, [Holdings(text=text)])
         installed = read_installed(text)
         if installed and (service := find_service_needing_up(installed, self._files.inventory)):
@@ -257,7 +259,7 @@ class _NodePush:
         version = "" if facts.agent is None else facts.agent.version
         if version == __version__ or _is_installed(self._inventory_file, facts):
             return
-        if (mistake := send(shell, CheckInventory(self._files.text))) is not None:
+        if (mistake := send(shell, CheckInventory(self._inventory_file.content))) is not None:
             fix = "Upgrade its software first: picluster upgrade"
             raise ProvisionError(f"its picluster {version} cannot read this inventory (line {mistake.rstrip('.')}). {fix}")
 

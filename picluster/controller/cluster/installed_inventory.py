@@ -18,6 +18,7 @@ from picluster.inventory.apps import apps_of
 from picluster.inventory.stored import StoredInventory, Table, read_installed
 from picluster.inventory.toml.positions import KeyPath
 from picluster.services.containers.private_values import collect_all_values, load_revealed, reveal_inventory
+from picluster.services.migrations import spell_containers
 from picluster.sites.settings import Sites
 
 SERVICE_TABLES = ("addresses", "services", "volumes", "backup", "sites", "certificates")
@@ -132,8 +133,8 @@ def find_installed_services(
     values = find_newest_values(nodes)
     from_owner = reveal_inventory(StoredInventory.read(content.decode(errors="replace")), own)
     on_nodes = reveal_inventory(StoredInventory.read(running), _add_values(own, values))
-    owner_sections = _extract_service_sections(from_owner.tables, tables)
-    node_sections = _extract_service_sections(on_nodes.tables, tables)
+    owner_sections = _extract_service_sections(spell_containers(from_owner).tables, tables)
+    node_sections = _extract_service_sections(spell_containers(on_nodes).tables, tables)
     differences = tuple(
         name for name in {**owner_sections, **node_sections} if owner_sections.get(name) != node_sections.get(name)
     )
@@ -185,7 +186,9 @@ def _read_running_inventory(holdings: Holdings) -> str:
     installed = StoredInventory.read(holdings.text)
     running = installed
     for name, (failed, earlier) in holdings.undone.items():
-        if StoredInventory.read(failed).services.get(name) == installed.services.get(name):
+        if spell_containers(StoredInventory.read(failed)).services.get(name) == spell_containers(installed).services.get(
+            name
+        ):
             running = running.with_services(StoredInventory.read(earlier).services)
     return running.to_text() if running != installed and read_installed(running.to_text()) else holdings.text
 

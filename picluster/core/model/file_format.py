@@ -1,14 +1,14 @@
 """The format of stored files, which they name where it is not the first: `format = 2` in TOML, `"format": 2` in JSON.
 
-So far all files have format 1, and none names it. A program leaves a file of a later format as it is, and says who can read
-it. docs/reference/compatibility.md lists all stored files.
+All files share one series of numbers. So far only the inventory has format 2. A program leaves a file of a later format as
+it is, and says who can read it. docs/reference/compatibility.md lists all stored files.
 """
 
 from __future__ import annotations
 
 from picluster import __version__
 
-FORMAT = 1
+FORMAT = 2
 
 
 def describe_newer_format(content: object) -> str:

@@ -95,10 +95,7 @@ def test_a_folder_may_begin_with_the_name_of_another(desk):
     "line, value",
     {
         "variables are added": ('environment = { B = "3", C = "4" }', {"A": "1", "B": "3", "C": "4"}),
-        "mounts are added": (
-            'volumes = ["news/b:/b"]',
-            ["news/a:/a", "news/b:/b", "news/_layers/news-web:/.picluster-layer"],
-        ),
+        "mounts are added": ('volumes = ["news/b:/b"]', ["news/a:/a", "news/b:/b"]),
         "a command is replaced": ('command = ["other"]', ["other"]),
         "a check is replaced": (
             'check = { command = ["/bin/true"] }',

@@ -140,17 +140,18 @@ def draw_spec(random):
 
 
 @pytest.mark.slow
-def test_any_service_is_read_as_it_was_written():
+@pytest.mark.parametrize("is_typed", [False, True])
+def test_any_service_is_read_as_it_was_written(is_typed):
     written_keys = set()
     for seed in range(300):
         spec = draw_spec(Random(seed))
-        text = write_spec(spec)
+        text = write_spec(spec, is_typed=is_typed)
         keys = tomllib.loads(text)["services"][spec.name]
         findings = Findings("home.toml", text, collect_inventory_keys())
         assert read_spec(Table(findings, keys, pattern="services.*"), ServiceSpec(spec.name)) == spec, seed
         assert findings.mistakes == [], seed
         written_keys.update(keys)
-    assert written_keys == set(collect_inventory_keys()["services.*"])
+    assert written_keys == set(collect_inventory_keys()["services.*"]) - ({"options"} if is_typed else set())
 
 
 def test_every_field_is_varied():
