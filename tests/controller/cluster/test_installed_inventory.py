@@ -12,7 +12,7 @@ from picluster.controller.cluster.installed_inventory import (
 from picluster.controller.edits.holdings import Holdings
 from picluster.errors import PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import format_compose_comment, parse_compose_comments
+from picluster.inventory.stored import read_app_files
 from tests.support.tables import cases
 
 NODES = '[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n'
@@ -37,9 +37,9 @@ def merged(own, *nodes):
 )
 def test_the_pis_services_and_the_owners_nodes(theirs):
     own = f'{NODES}address = "192.0.2.2"\n{NOTES.format(1)}{NOTES.format(1).replace("services.notes", "services.new")}'
-    inventory, content = merged(own, node(f"{theirs}\n{format_compose_comment('a', 'a/compose.yml')}"))
+    inventory, content = merged(own, node(f'{theirs}\n[app_files.a]\ncompose = "a/compose.yml"'))
     assert (inventory.services, inventory.nodes) == (load(theirs, "").services, load(own, "").nodes)
-    assert (load(content.decode(), ""), list(parse_compose_comments(content.decode()))) == (inventory, ["a"])
+    assert (load(content.decode(), ""), list(read_app_files(content.decode()))) == (inventory, ["a"])
 
 
 def test_the_node_that_got_its_inventory_last_counts_and_the_differences_are_named():

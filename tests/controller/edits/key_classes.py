@@ -17,7 +17,7 @@ HARMLESS = {
     "addresses.*": ("address", "priorities", "failback", "interface", "lease_ms", "fence", "was", "sites"),
     "services.*": (
         # A new version of the program, which is tried and undone with its data (`picluster.services.updates`).
-        *("packages", "files", "node_files", "secrets", "command", "network", "environment", "options"),
+        *("packages", "files", "node_files", "secrets", "command", "network", "environment", "options", "container"),
         *("ready", "oneshot", "local_domain", "dhcp_range", "shares", "app", "seeds"),
         # How it is started, watched and backed up.
         *("after", "check", "start_s", "stop_s", "watch_s", "dump", "restart", "essential"),

@@ -9,7 +9,7 @@ from picluster.controller.edits.holdings import DataLocation, DataMigration, Hol
 from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy
 from picluster.controller.edits.verdict import find_service_needing_up, is_edited, list_paths_to_measure
 from picluster.core.app_marks import AppMark, AppPlace
-from picluster.inventory.apps import AppSource, DataFolder, OptionalFiles, format_compose_comment, format_files_comment
+from picluster.inventory.apps import AppSource, DataFolder, OptionalFiles
 from picluster.volumes.rules.admission import Stamp
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
@@ -52,7 +52,7 @@ class EditInClone(Edit):
     def situation(self):
         now = super().situation()
         app = AppSource("app", "app", "/clone", (), (), (), (), {}, (), {}, optional_files=OptionalFiles(absent={".env"}))
-        text = format_compose_comment("app", "compose.yml") + format_files_comment("app", [".env"])
+        text = '[app_files.app]\ncompose = "compose.yml"\nfiles = [".env"]'
         seen = {name: replace(holdings, text=text) for name, holdings in now.seen.items()}
         return replace(now, asked=replace(now.asked, settings=(*now.asked.settings, app)), seen=seen)
 

@@ -298,6 +298,7 @@ ROWS = (
         command=('["one"]', '["two"]'),
         environment=('{ MODE = "one" }', '{ MODE = "two" }'),
         options=('["--init"]', '["--memory=100m"]'),
+        container=("{ has_init = true }", "{ limits = { memory_mb = 100 } }"),
         ready=('["true"]', '["HEALTHCHECK"]'),
         rehearse=FLAG,
         door_ports=('["80"]', '["81"]'),
