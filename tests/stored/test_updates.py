@@ -13,10 +13,13 @@ import pytest
 
 from picluster.core.unit_steps import RUNTIME
 from picluster.errors import ProvisionError
-from picluster.inventory.stored import load_installed
+from picluster.inventory.files import read_for_nodes
+from picluster.inventory.stored import StoredInventory, load_installed
 from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import STAMPS, PartKind, Version, stamp_name
+from picluster.services.containers.private_values import collect_all_values, reveal_inventory
+from picluster.services.migrations import convert_to_format_1
 from picluster.services.updates.system import actions, program
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.updater import list_update_services
@@ -160,3 +163,11 @@ def test_the_owners_unchanged_folder_is_the_installed_version(tmp_path, release)
         installed = installed_version(group, stored / "updated" / STAMPS.lstrip("/"))
         differing = {*installed.parts} ^ {*Version.from_stamp_text(stamps[stamp_name(group)]).parts}
         assert {part.kind for part in differing} == {PartKind.IMAGE}, group
+
+
+def test_a_node_with_0_9_0_gets_the_sections_that_its_own_controller_wrote(tmp_path):
+    stored = unpack("updates", "0.9.0", tmp_path)
+    inventory, content = read_for_nodes(stored / "desk/home.toml")
+    converted = StoredInventory.read(convert_to_format_1(content).decode())
+    installed = StoredInventory.read((stored / "updated" / INVENTORY.lstrip("/")).read_text())
+    assert reveal_inventory(converted, collect_all_values(inventory.services)) == installed
