@@ -18,7 +18,7 @@ from picluster.core.console.dialogue import confirm, show_activity, show_lines, 
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import to_plain
-from picluster.core.model.services import RunMode, ServiceState
+from picluster.core.model.services import RunMode
 from picluster.core.texts.amounts import format_duration
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.apps import services_named
@@ -171,8 +171,8 @@ def _fetch_last_update(
     """Ask the nodes for the last update of these services.
 
     Returns the nodes on which they run, the update by each node that has it, and the other nodes that could run them. Raises
-    PiclusterError if there is no earlier version, or if another node might go on with the present one. Only an update that
-    has changed one of `service_names` counts. `name` is what messages call them.
+    PiclusterError if there is no earlier version. Only an update that has changed one of `service_names` counts. `name` is
+    what messages call them.
     """
     nodes = [
         node.name
@@ -198,12 +198,7 @@ def _fetch_last_update(
     update_keys = {node: answer.versions or answer.id for node, answer in relevant_updates.items()}
     chosen_key = update_keys[max(relevant_updates, key=lambda node: (node in active_nodes, relevant_updates[node].id))]
     updates_by_node = {node: relevant_updates[node] for node in relevant_updates if update_keys[node] == chosen_key}
-    unable = {report.node for view in views for report in view.nodes if report.state is ServiceState.MISSING}
     other_nodes = [node for node in nodes if node not in updates_by_node]
-    if unaware := rollout.find_nodes_without_version_check([node for node in other_nodes if node not in unable], reachable):
-        raise PiclusterError(
-            f"{' and '.join(unaware)} might keep running the current version of {name}. {MANUAL_ROLLBACK_HINT}"
-        )
     return active_nodes, updates_by_node, other_nodes
 
 

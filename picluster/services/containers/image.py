@@ -31,8 +31,6 @@ ARCHITECTURES = {
     "armhf": (("arm", "v7"), ("arm", "v6"), ("arm", "v5"), ("arm", "")),
 }
 """The variants that a distribution's architecture can run, the best first, by their names in an index."""
-RELEASE_LINE = "# The digest of its tag was "
-"""The start of the comment that ends the unit of an app's container, which every user of a node may read."""
 OLD_BOARDS = re.compile(r"Raspberry Pi (Zero(?! 2)|Model|Compute Module Rev)")
 """Pis with an ARMv6 processor, whose distribution is called armhf as well."""
 WRONG_BOARD = "it is not built for this board"

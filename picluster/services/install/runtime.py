@@ -1,7 +1,6 @@
 """Installs `picluster.runtime`, which the units of services call.
 
-No restart and no version of a service depends on it. Units of 0.5.0, which a rollback brings back, call
-/usr/local/libexec/picluster-start-container instead, so that file stays on the nodes that have it.
+No restart and no version of a service depends on it.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from pathlib import Path
 from picluster.core.model.containers import IMAGES
 from picluster.core.model.services import Service
 from picluster.services.containers.container_mounts import plan_container_mounts
-from picluster.services.containers.image import RELEASE_LINE, read_volumes
+from picluster.services.containers.image import read_volumes
 from picluster.services.updates.node_paths import release_path
 
 
@@ -33,13 +33,11 @@ def find_paths_without_volume(service: Service, images: Path = Path(IMAGES)) -> 
 
 
 def read_tag_digest(unit: str, root: Path = Path("/")) -> str:
-    """Return the digest that the tag of this unit's image had, or an empty text if the node does not know it. Units of
-    0.5.0, which a rollback may bring back, have it in a comment.
+    """Return the digest that the tag of this unit's image had, or an empty text if the node does not know it.
 
     `root` is the directory below which the node's files are read.
     """
     try:
-        in_old_unit = (root / "etc/systemd/system" / unit).read_text(encoding="utf-8").partition(RELEASE_LINE)[2].strip()
-        return in_old_unit or (root / release_path(unit)[1:]).read_text(encoding="utf-8")
+        return (root / release_path(unit)[1:]).read_text(encoding="utf-8")
     except OSError:
         return ""

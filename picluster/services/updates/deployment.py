@@ -174,7 +174,7 @@ class Deployment:
         for update in succeeded:
             for change in update.removals.get(node.node, ()):
                 yield replace(change, steps=tuple(step for step in change.steps if not isinstance(step, Listing)))
-            # A node with picluster 0.3.0 does not record the version by itself.
+            # A node that still waits for the new data has not recorded the version itself.
             yield Change("services", "the version", "", make_version_stamps(update.make_version_stamp(node.node, update_id)))
         for change in self._find_deferred_image_removals(node):
             yield replace(change, steps=(RemoveImages(),)) if missed else change

@@ -65,7 +65,7 @@ def is_owner_file(item: Item) -> bool:
 
 
 def serialize_item(item: Item) -> str:
-    """Return the item as the JSON that records store. Releases up to 0.5.0 compare it as text, so its keys are sorted."""
+    """Return the item as the JSON that records store."""
     fields: dict[str, object]
     match item:
         case ImageItem(service, target):

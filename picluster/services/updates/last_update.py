@@ -8,7 +8,7 @@ from picluster.core.frozen import frozen_dataclass
 
 @frozen_dataclass
 class LastUpdate:
-    """The fields are the JSON of `services rollback --dry-run`. Nodes with 0.3.0 or 0.4.0 leave some of them out."""
+    """The fields are the JSON of `services rollback --dry-run`."""
 
     id: str = ""
     name: str = ""

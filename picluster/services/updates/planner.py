@@ -25,8 +25,6 @@ from picluster.services.updates.node_paths import release_path
 from picluster.services.updates.update import Update
 from picluster.services.updates.versions import can_exchange_containers
 
-RELEASES_WITHOUT_TRIALS = ("0.1.", "0.2.")
-
 
 @frozen_dataclass
 class UpdatePlanner:
@@ -48,9 +46,8 @@ class UpdatePlanner:
         """Return the deployment for the nodes' plans, with an `Update` for each group of services whose changes need a
         trial.
 
-        Apps in `direct_apps` get no update, and updates that `only` does not select are dropped from the plans. If any node
-        that is involved cannot make trials, the deployment has no updates at all. `facts` has the present state of each
-        node, by name. It decides whether a node can make trials, and whether it needs an interim inventory.
+        Apps in `direct_apps` get no update, and updates that `only` does not select are dropped from the plans. `facts` has
+        the present state of each node, by name. It decides whether a node needs an interim inventory.
         """
         updates: list[Update] = []
         skipped: list[Update] = []
@@ -61,11 +58,8 @@ class UpdatePlanner:
                 is_wanted = self.only is None or any(service.name in self.only for service in update.changed)
                 (updates if is_wanted else skipped).append(update)
         nodes = [_drop_skipped_updates(node, skipped) for node in nodes]
-        involved = [node for node in nodes if any(node.node in update.changes for update in updates)]
-        if not all(_can_make_trials(node, facts[node.node]) for node in involved):
-            updates = []
         held = {node: inventory for node in facts if (inventory := _plan_interim_inventory(updates, facts[node]))}
-        updates = [_add_removals(update, involved, held) for update in updates]
+        updates = [_add_removals(update, nodes, held) for update in updates]
         return Deployment(tuple(nodes), tuple(updates), held, facts)
 
 
@@ -125,12 +119,6 @@ def _drop_skipped_updates(node: NodePlan, skipped: Iterable[Update]) -> NodePlan
         return node
     remaining = (change for change in node.changes if change.target.kind is not TargetKind.UNUSED_IMAGES)
     return replace(node, changes=tuple(change for change in remaining if change not in left_out))
-
-
-def _can_make_trials(node: NodePlan, facts: Facts) -> bool:
-    """Return whether the node's release of picluster can try updates, or its plan changes the agent anyway."""
-    is_too_old = facts.agent is not None and facts.agent.version.startswith(RELEASES_WITHOUT_TRIALS)
-    return not is_too_old or any(change.part == "agent" for change in node.changes)
 
 
 def _plan_interim_inventory(updates: Iterable[Update], facts: Facts) -> HeldInventory | None:

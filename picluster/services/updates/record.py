@@ -90,7 +90,7 @@ class UpdateRecord:
     proven_s: float = 0.0
     """When its trial began, in seconds since 1970; 0 on nodes that did not make it."""
     version: Version | None = None
-    """The new version; None in records of picluster 0.3.0."""
+    """The new version; None in a stored record that names none."""
     version_before: Version | None = None
     app: str = ""
     """The app whose sections in the node's inventory are exchanged too, and with them its set of containers; or empty."""
@@ -118,7 +118,7 @@ class UpdateRecord:
         return f"{'rolled-back' if self.rolls_back else 'before'}-{self.id}"
 
     def serialize(self) -> str:
-        """Return the record as the JSON that nodes store, which all releases since 0.3.0 read."""
+        """Return the record as the JSON that nodes store."""
         fields = cast("dict[str, Any]", to_plain(replace(self, new=(), old=(), leftovers=())))
         fields |= {name: [serialize_item(item) for item in getattr(self, name)] for name in ITEM_FIELDS}
         fields |= {name: version.to_stored() for name in VERSION_FIELDS if (version := getattr(self, name))}
@@ -181,7 +181,7 @@ class TrialOptions:
     """How a node tries an update. On the command line, each option that is set is a word."""
 
     stage: bool = False
-    """The node first stages the update, which may only change settings of containers. Nodes know this since 0.6.0."""
+    """The node first stages the update, which may only change settings of containers."""
     rehearse: bool = False
     unsaved: bool = False
     """The owner agrees that some data cannot go back."""

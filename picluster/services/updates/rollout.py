@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from picluster import __version__
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import RestartService
@@ -186,11 +185,9 @@ class Rollout:
         )
 
     def _find_immediate_trial_node(self, group: ServiceGroup, nodes: Sequence[str]) -> str | None:
-        """Return the only node for the trial, if its release can stage and try in one request; otherwise None."""
+        """Return the only node for the trial, which can then stage and try in one request; otherwise None."""
         trial_nodes, snapshot = self._find_trial_nodes(group, nodes)
-        if snapshot is None or len(trial_nodes) != 1:
-            return None
-        return next((node.name for node in snapshot.nodes if node.name in trial_nodes and node.version == __version__), None)
+        return trial_nodes[0] if snapshot and len(trial_nodes) == 1 else None
 
     def _update_at_once(
         self,
@@ -261,16 +258,6 @@ class Rollout:
             ]
             return Version.from_stamp_text(facts.stamps.get(stamp, "")).digest
         return ""
-
-    def find_nodes_without_version_check(self, absent: Sequence[str], nodes: Sequence[str]) -> list[str]:
-        """Return those `absent` nodes that are not known to check which version has written their data; 0.3.0 does not.
-
-        Only nodes with this release count as checking. The agents of `nodes` are asked.
-        """
-        snapshot = self.fetch_snapshot(nodes) if absent else None
-        return sorted(
-            {*absent} - {node.name for node in (snapshot.nodes if snapshot else ()) if node.version == __version__}
-        )
 
     def run_on_nodes(self, names: Collection[str], task: Task[Value], silence_s: float = ANSWER_S) -> dict[str, Value]:
         """Run the task on these nodes in parallel, and return its value by node. Raises ProvisionError if any fails.

@@ -139,19 +139,14 @@ class Update:
     def carry_out(self, context: UpdateContext, ready: Collection[str], facts: Mapping[str, Facts]) -> UpdateOutcome:
         """Stage, try and conclude the update on the `ready` nodes, which have all other changes of the plan.
 
-        Returns the outcome, also of a failure. A new image is refused before staging if an absent node might run the old
-        version on the new data. After an undo, the earlier images are pinned again where possible. `facts` has each node's
-        state from before the update, in which the earlier images are looked up.
+        Returns the outcome, also of a failure. After an undo, the earlier images are pinned again where possible. `facts`
+        has each node's state from before the update, in which the earlier images are looked up.
         """
         group = self.restarted_group
         names = tuple(service.name for service in self.changed)
         outcome = UpdateOutcome(names, context.id, reloads=self.reloads, title=self.subject, tags=self._describe_tags())
         offers = {node: self._make_offer(node, context.id) for node in self.changes if node in ready}
         absent = sorted({node for volume in group.volumes if volume.is_copied for node in volume.nodes} - {*ready})
-        if self.has_new_image and (unsafe_nodes := context.rollout.find_nodes_without_version_check(absent, list(offers))):
-            risk = f"{' and '.join(unsafe_nodes)} might run the old version on the new data"
-            outcome.failure = f"{self.subject} is unchanged because {risk}. Run this with all of its nodes, or add --no-undo"
-            return outcome
         rehearses = context.rehearses and not self.only_changes_settings
         context.rollout.update(group, offers, outcome, rehearses=rehearses, at_once=self._can_begin_at_once())
         if outcome.is_undone and self._pin_old_images(context, outcome, facts):

@@ -212,8 +212,7 @@ class GroupVersion:
         return installed
 
     def _derive_installed_parts(self, new_service: Service) -> frozenset[VersionPart]:
-        """Derive the parts of a service's installed version from the node's inventory and files; 0.3.0 recorded no
-        versions."""
+        """Derive the parts of a service's installed version from the node's inventory and files, if no stamp has them."""
         node_files = self.context.facts.files
         content = self.contents[new_service.name]
         service = next(

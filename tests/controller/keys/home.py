@@ -177,9 +177,6 @@ class ModelRollout:
                 node.link_image(service, node.links[image_link_path(service + OFFERED_SUFFIX)].rpartition("/")[2])
                 node.link_image(service + OFFERED_SUFFIX, None)
 
-    def find_nodes_without_version_check(self, _absent, _present):
-        return ()
-
     def try_on_nodes(self, names, task):
         for name in names:
             task(self._nodes[name], None)

@@ -6,8 +6,6 @@ from functools import cache
 import pytest
 
 from picluster.core.model.inventory import Node
-from picluster.provision.facts import AgentFact
-from picluster.provision.plan import Change
 from picluster.provision.steps import RemoveImages, Stamp, Write
 from picluster.provision.versions import Version
 from picluster.services.updates.items import ImageItem, StampItem
@@ -26,10 +24,9 @@ facts_of = cache(installed)
 
 @dataclass
 class Nodes:
-    """Stands for `Rollout` and its shells: how a trial ends, and which releases the nodes have."""
+    """Stands for `Rollout` and its shells: how a trial ends."""
 
     fails: bool = False
-    absent_are_old: bool = False
     offers: list = field(default_factory=list)
     steps: list = field(default_factory=list)
 
@@ -38,9 +35,6 @@ class Nodes:
         self.offers += [(offer, rehearses) for offer in offers.values()]
         ending.failure, ending.is_undone = "it failed" * self.fails, self.fails
         ending.updated += [] if self.fails else offers
-
-    def find_nodes_without_version_check(self, absent, _nodes):
-        return absent if self.absent_are_old else []
 
     def try_on_nodes(self, names, task):
         for name in names:
@@ -62,18 +56,9 @@ def deploy(text, change, nodes, ready=("pi1",), facts=None, more=(), **options):
     )
 
 
-@cases(
-    "release, upgrades, waits",
-    {
-        "as usual": ("0.3.0", False, True),
-        "on 0.2.0": ("0.2.0", False, False),
-        "0.2.0 is upgraded too": ("0.2.0", True, True),
-    },
-)
-def test_files_and_the_old_image_wait_for_the_trial_if_the_node_can_make_one(release, upgrades, waits):
-    facts = replace(facts_of(NOTES), agent=AgentFact(release, "pi1", "home", 1, ""))
-    rest, _ = deploy(NOTES, IMAGE, Nodes(), facts=facts, more=[Change("agent", "software", "", ())] * upgrades)
-    assert any(isinstance(step, Write | RemoveImages) for step in rest.steps) is not waits
+def test_files_and_the_old_image_wait_for_the_trial():
+    rest, _ = deploy(NOTES, IMAGE, Nodes())
+    assert not any(isinstance(step, Write | RemoveImages) for step in rest.steps)
 
 
 @cases(
@@ -95,19 +80,18 @@ def test_which_data_can_go_back(text, change, volume, rehearses):
 
 
 @cases(
-    "change, ready, absent_are_old, is_tried, told",
+    "change, ready, told",
     {
-        "all nodes are there": (IMAGE, ["pi1", "pi2"], True, True, ""),
-        "the absent one checks versions": (IMAGE, ["pi1"], False, True, "pi2 cannot take over without this version"),
-        "it may not, and the image is new": (IMAGE, ["pi1"], True, False, "pi2 might run the old version on the new data"),
-        "it may not, and a file is new": (FILE, ["pi1"], True, True, "pi2 cannot take over without this version"),
+        "all nodes are there": (IMAGE, ["pi1", "pi2"], ""),
+        "the image is new": (IMAGE, ["pi1"], "pi2 cannot take over without this version"),
+        "a file is new": (FILE, ["pi1"], "pi2 cannot take over without this version"),
     },
 )
-def test_a_node_that_is_off(change, ready, absent_are_old, is_tried, told):
-    _, deployed = deploy(COPIED, change, nodes := Nodes(absent_are_old=absent_are_old), ready)
+def test_a_node_that_is_off(change, ready, told):
+    _, deployed = deploy(COPIED, change, nodes := Nodes(), ready)
     [ending] = deployed.endings
-    assert (bool(nodes.offers), not ending.failure, not deployed.left_out["pi1"]) == (is_tried,) * 3
-    assert [told in line for line in (ending.failure, *ending.notes) if line] == ([True] if told else [])
+    assert (bool(nodes.offers), ending.failure, deployed.left_out["pi1"]) == (True, "", ())
+    assert [told in line for line in ending.notes] == ([True] if told else [])
 
 
 @cases(

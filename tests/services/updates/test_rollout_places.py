@@ -122,13 +122,6 @@ def test_an_update_of_the_successor_alone(snapshot, on_holder, failure, is_tried
     assert (failure in ending.failure, ending.is_tried, finished) == (True, is_tried, ["old" if failure else "new"])
 
 
-@pytest.mark.parametrize(("version", "unaware"), [(__version__, []), ("0.3.0", ["pi3"]), ("", ["pi3"])])
-def test_only_an_absent_node_of_this_release_is_known_to_check_versions(version, unaware):
-    assert (
-        rollout_with(Agents(cluster(pi3={"version": version}))).find_nodes_without_version_check(["pi3"], ["pi1"]) == unaware
-    )
-
-
 def called(*lines):
     return rollout_with(None).send(None, Answering(program=lambda _line, _root: (0, lines)), StageUpdate("wiki"))
 
@@ -147,7 +140,6 @@ def test_without_a_result_its_last_words_are_the_error(lines, said):
     "release, failing, on_holder, updated",
     {
         "one request": (__version__, "", ["try wiki stage first"], NAMES),
-        "an earlier release stages first": ("0.5.0", "", ["stage wiki", "try wiki first"], NAMES),
         "another node cannot stage": (__version__, "pi3", ["try wiki stage first"], ("pi1", "pi2")),
         "no verdict": (__version__, "pi1", ["try wiki stage first"], ()),
     },

@@ -160,8 +160,8 @@ def _summarize_last_update(files: UpdateFiles, services: Sequence[str]) -> LastU
 def build_rollback_update(files: UpdateFiles, new_id: str, number: str, *, with_data: bool) -> UpdateRecord:
     """Return the update that takes the last one back; `with_data` also brings the earlier data back.
 
-    A version of picluster 0.3.0 has no known parts. Raises ProvisionError if the node knows no earlier version. `number` is
-    the version number, in digits, that the restored version gets.
+    Raises ProvisionError if the node knows no earlier version. `number` is the version number, in digits, that the restored
+    version gets. A version that was never recorded has no known parts.
     """
     if (last := files.find_previous_update()) is None:
         raise ProvisionError(f"this node has no earlier version of {files.name}")
