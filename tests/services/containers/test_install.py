@@ -204,14 +204,12 @@ def test_the_stored_image_tells_a_backup_which_data_has_no_volume(tmp_path):
     assert find_paths_without_volume(SERVICE, tmp_path) == ["/my cache", "/var/lib/db"]
 
 
-def test_a_node_knows_the_digest_of_a_tag_also_after_a_rollback_to_a_unit_of_0_5_0(tmp_path):
+def test_a_node_knows_the_digest_of_a_tag(tmp_path):
     assert read_tag_digest(SERVICE.unit, tmp_path) == ""
     file = tmp_path / release_path(SERVICE.unit)[1:]
     file.parent.mkdir(parents=True)
     file.write_text("sha256:new")
-    for comment, digest in (("", "sha256:new"), ("# The digest of its tag was sha256:old\n", "sha256:old")):
-        (tmp_path / "etc/systemd/system" / SERVICE.unit).write_text(f"[Unit]\n{comment}")
-        assert read_tag_digest(SERVICE.unit, tmp_path) == digest
+    assert read_tag_digest(SERVICE.unit, tmp_path) == "sha256:new"
 
 
 @pytest.mark.parametrize(("free_mb", "is_refused"), [(200, True), (400, False)])

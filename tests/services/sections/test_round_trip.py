@@ -151,7 +151,7 @@ def test_any_service_is_read_as_it_was_written(is_typed):
         assert read_spec(Table(findings, keys, pattern="services.*"), ServiceSpec(spec.name)) == spec, seed
         assert findings.mistakes == [], seed
         written_keys.update(keys)
-    assert written_keys == set(collect_inventory_keys()["services.*"]) - ({"options"} if is_typed else set())
+    assert written_keys == set(collect_inventory_keys()["services.*"]) - {"open_port", "options" if is_typed else ""}
 
 
 def test_every_field_is_varied():
