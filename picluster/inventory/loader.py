@@ -15,13 +15,12 @@ from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.inventory import MAX_INVENTORY_BYTES, Configuration, Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.features import load_feature_parts
-from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_old_addresses, check_unique_addresses, read_addresses
 from picluster.inventory.apps import apps_of
 from picluster.inventory.failover import read_timing
 from picluster.inventory.keys import collect_inventory_keys
 from picluster.inventory.network import read_network
-from picluster.inventory.nodes import read_nodes
+from picluster.inventory.nodes import read_access, read_nodes
 from picluster.inventory.quorum import read_quorum
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import read_system
