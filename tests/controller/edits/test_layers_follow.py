@@ -4,8 +4,10 @@ import pytest
 
 from picluster.controller.edits.holdings import EditSituation, Holdings
 from picluster.controller.edits.verdict import judge_edit
+from picluster.core.private_values import format_values
 from picluster.inventory import load
 from picluster.inventory.loader import load_for_nodes
+from picluster.services.containers.private_values import collect_all_values
 from picluster.volumes.rules.record import Record
 from tests.controller.edits.house import NAMES, PLACE
 from tests.controller.edits.test_renames import app
@@ -31,7 +33,8 @@ def judge(folder, before, after, outdated=None):
         return load_for_nodes(text, str(folder / "home.toml"))
 
     def hold(version):
-        inventory = load(text := write(*version)[1].decode(), "")
+        asked, content = write(*version)
+        inventory = load(text := content.decode(), "")
         volumes = {volume for service in inventory.services for volume in service.volumes}
         copied = [volume.name for volume in volumes if volume.is_copied]
         return Holdings(
@@ -41,6 +44,7 @@ def judge(folder, before, after, outdated=None):
             filled={volume.path: 9 for volume in volumes if not volume.is_copied},
             free={PLACE: 10**11},
             text=text,
+            values={name: (0.0, format_values(one)) for name, one in collect_all_values(asked.services).items()},
         )
 
     seen = dict.fromkeys(NAMES, hold(before)) | ({"pi2": hold(outdated)} if outdated else {})

@@ -154,6 +154,6 @@ def test_up_with_a_name_records_the_files_of_that_app_alone(tmp_path):
 )
 def test_the_values_tell_where_an_earlier_release_has_recorded_no_files(desk, earlier_variables, edit, expected):
     lines = install(desk.write({"news/.env": earlier_variables})).splitlines(keepends=True)
-    earlier = "".join(line for line in lines if "has the files" not in line)
+    earlier = "".join(line for line in lines if not line.startswith("files = ["))
     copy = clone(desk, without="news/.env").write({"news/compose.yml": COMPOSE.replace("PLAIN: text", f"PLAIN: {edit}")})
     assert "".join(reason.partition("values for ")[2].partition(", and")[0] for reason in refuse(copy, earlier)) == expected
