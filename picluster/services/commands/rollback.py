@@ -76,9 +76,7 @@ def run(options: RollbackOptions) -> int:
         silent_nodes = [name for name in other_nodes if name in rollout.cluster.silent_nodes]
         node = _choose_rollback_node(whole_group, active_nodes, updates, silent_nodes, keeps_data=options.keep_data)
         last_update = updates[next((name for name in active_nodes if name in updates), node)]
-        units = last_update.units or [
-            service.unit for service in whole_group.services if service.name in last_update.changed
-        ]
+        units = last_update.units
         members = tuple(service for service in whole_group.services if service.unit in units)
         group = ServiceGroup(last_update.name, members or whole_group.services)
         warnings = (

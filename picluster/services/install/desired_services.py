@@ -36,7 +36,7 @@ from picluster.services.containers.install import (
     unit_path,
 )
 from picluster.services.containers.inventory import IMAGE_CHECK
-from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server
+from picluster.services.containers.name_server import DNSMASQ, has_name_server
 from picluster.services.containers.private_values import collect_values, values_path
 from picluster.services.install import node_services
 from picluster.services.install.draining import drain_path, format_drain_unit, needs_drain_unit
@@ -50,7 +50,7 @@ from picluster.services.install.node_services import (
     list_modules,
     list_seed_pieces,
 )
-from picluster.services.install.runtime import format_network_hook, list_runtime_resources
+from picluster.services.install.runtime import list_runtime_resources
 from picluster.services.install.service_resources import (
     DropIn,
     EverywhereUnit,
@@ -169,8 +169,6 @@ def list_service_resources(context: NodeContext) -> Iterator[Resource]:
     )
     if any(map(_is_like_docker, runnable)):
         yield from (TextFile(PART, path, text.encode()) for path, text in docker_defaults.FILES.items())
-    if any(map(has_name_server, runnable)):
-        yield TextFile(PART, HOOK, format_network_hook().encode())
     yield from list_link_resources(context, services.expected)
     if any(service.container for service in runnable):
         yield LOG_FOLDER

@@ -5,12 +5,10 @@ No restart and no version of a service depends on it.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.unit_steps import SCRIPT, UnitStep
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
@@ -42,13 +40,3 @@ def list_runtime_resources(context: NodeContext, *, has_services: bool) -> Itera
     if context.inventory.services:
         for path, text in read_runtime_programs().items():
             yield RuntimeProgram("services" if has_services else "agent", path, text.encode(), 0o755)
-
-
-def format_network_hook(script: str = SCRIPT) -> str:
-    """Return the JSON by which Podman has the program `script` give a container its name server.
-
-    Only units of 0.5.0 use it. For later ones, the runtime writes a hook that also mounts the layer.
-    """
-    search_path = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
-    hook = {"path": script, "args": [script, UnitStep.NETWORK_HOOK], "env": [search_path], "timeout": 60}
-    return json.dumps({"version": "1.0.0", "hook": hook, "when": {"always": True}, "stages": ["precreate"]}) + "\n"
