@@ -46,7 +46,3 @@ ALIASES = {
     "--net": "--network",
     "--dns-opt": "--dns-option",
 }
-IMPLIED_HOSTS = "--annotation=picluster.implied-hosts="
-IMPLIED_ADDRESS = "--annotation=picluster.implied-address="
-LINKS = "--annotation=picluster.links="
-"""The inventory of a node has these fields as annotations, since picluster 0.5.0 would refuse a new key."""
