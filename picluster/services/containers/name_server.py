@@ -7,10 +7,9 @@ from dataclasses import replace
 
 from picluster.core.model.containers import Container
 from picluster.core.model.services import Service
-from picluster.runtime.places import HOOKS, NAME_SERVER, NAMES, UPSTREAM
+from picluster.runtime.places import NAME_SERVER, NAMES, UPSTREAM
 
 DNSMASQ = "dnsmasq-base"
-HOOK = f"{HOOKS}/names.json"
 HOST = re.compile(r"\w[\w-]{0,62}(?:\.[\w-]{1,63})*\.?:[0-9.]+", re.ASCII)
 """dnsmasq does not start with a longer label, so such a name is only in /etc/hosts."""
 

@@ -27,7 +27,6 @@ from picluster.services.containers.conflicts import resolve_conflicts
 from picluster.services.containers.docker_defaults import add_docker_defaults
 from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import add_name_server, has_name_server
-from picluster.services.containers.option_names import IMPLIED_ADDRESS, IMPLIED_HOSTS
 
 PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
@@ -142,17 +141,6 @@ def format_podman_options(container: Container) -> tuple[str, ...]:
 def spell_options(container: Container) -> tuple[str, ...]:
     """Return the value of the container's key `options`: as the owner has written it, or else generated from its fields."""
     return container.spelling.options or format_podman_options(container)
-
-
-def format_implied_options(network: Network) -> Iterator[str]:
-    """Yield the annotations in which a stored inventory keeps the address and the hosts that picluster has chosen itself.
-
-    `format_podman_options` leaves these fields out.
-    """
-    if network.is_address_implied:
-        yield IMPLIED_ADDRESS + network.address
-    if network.implied_hosts:
-        yield IMPLIED_HOSTS + " ".join(f"{host.name}:{host.address}" for host in network.implied_hosts)
 
 
 def _add_defaults(service: Service, container: Container) -> Container:

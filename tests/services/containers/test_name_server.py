@@ -1,5 +1,6 @@
 """The name server at 127.0.0.11 in the containers of an app, with the real Podman and dnsmasq."""
 
+import json
 import os
 import signal
 import subprocess
@@ -13,7 +14,6 @@ from picluster.core.model.containers import Container
 from picluster.services.containers.name_server import add_name_server
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import format_podman_options
-from picluster.services.install.runtime import format_network_hook
 from tests.podman import own_podman, settings_of, unit_of
 
 APP = '[services.app]\nimage = "app:1"\naddress = "web"\n'
@@ -50,7 +50,10 @@ def said_in_container(script, *options, is_broken=False):
     """The container has ended by then, and so has its conmon, for which systemd waits."""
     with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman, network() as path:
         (hooks := Path(place, "hooks")).mkdir()
-        (hooks / "names.json").write_text(format_network_hook(str(podman.script.path)))
+        step = str(podman.script.path)
+        hook = {"path": step, "args": [step, "network-hook"], "env": ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], "timeout": 60}
+        settings = {"version": "1.0.0", "hook": hook, "when": {"always": True}, "stages": ["precreate"]}
+        (hooks / "names.json").write_text(json.dumps(settings))
         if is_broken:
             podman.script.stand_in("dnsmasq", "exit 2")
         podman.script.stand_in("logger", f'echo "$*" >{place}/reason')
