@@ -96,7 +96,7 @@ def test_values_are_only_in_root_s_folder_on_the_pis_that_may_run_their_containe
 def test_the_nodes_inventory_keeps_the_owner_s_lines(example):
     own, stored = example.path.read_text().split("\n"), read_for_nodes(example.path)[1].decode().split("\n")
     for line in ("[services.box.environment]  # a comment stays", 'EMPTY = ""'):
-        assert stored.index(line) == own.index(line)
+        assert stored.index(line) == own.index(line) + 1, "only the format comes before them"
 
 
 def test_the_runtime_gets_every_value_back(example):
