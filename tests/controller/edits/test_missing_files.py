@@ -13,6 +13,7 @@ from picluster.inventory.stored import StoredInventory, load_installed
 from picluster.provision.secrets import Secrets
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.install.service_files import read_service_files
+from picluster.services.migrations import convert_to_format_1
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
 from tests.support.tables import cases
@@ -153,7 +154,8 @@ def test_up_with_a_name_records_the_files_of_that_app_alone(tmp_path):
     },
 )
 def test_the_values_tell_where_an_earlier_release_has_recorded_no_files(desk, earlier_variables, edit, expected):
-    lines = install(desk.write({"news/.env": earlier_variables})).splitlines(keepends=True)
-    earlier = "".join(line for line in lines if not line.startswith("files = ["))
+    content = convert_to_format_1(install(desk.write({"news/.env": earlier_variables})).encode())
+    lines = content.decode().splitlines(keepends=True)
+    earlier = "".join(line for line in lines if "has the files" not in line)
     copy = clone(desk, without="news/.env").write({"news/compose.yml": COMPOSE.replace("PLAIN: text", f"PLAIN: {edit}")})
     assert "".join(reason.partition("values for ")[2].partition(", and")[0] for reason in refuse(copy, earlier)) == expected
