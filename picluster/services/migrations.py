@@ -7,12 +7,11 @@ them, and the layer is a mount at `STORED_TARGET`.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import lru_cache
 
-from picluster.core.model.containers import Container, Host, Links, Network, service_of_unit
+from picluster.core.model.containers import Container, Host, Links, Network
 from picluster.core.model.serialization import from_plain
 from picluster.core.unit_steps import RUNTIME
 from picluster.inventory.loader import FORMAT_LINE
@@ -21,8 +20,6 @@ from picluster.inventory.stored import StoredInventory, Table
 from picluster.services.containers.podman_command import spell_options
 from picluster.services.layers.places import STORED_TARGET
 from picluster.services.sections.description import parse_description
-from picluster.services.updates.items import UNITS, FileItem, Item
-from picluster.services.updates.node_paths import release_path
 
 ADDRESS = "picluster.implied-address"
 HOSTS = "picluster.implied-hosts"
@@ -94,13 +91,11 @@ def _spell_section(keys: Table) -> Table:
     }
 
 
-def list_older_units(items: Iterable[Item]) -> list[str]:
-    """Return the containers whose units in the record of an update are from before 0.9.0, and so cannot start any more."""
-    units = (item for item in items if isinstance(item, FileItem) and item.content and RUNTIME.encode() not in item.content)
-    return [name for unit in units if (name := service_of_unit(unit.path.removeprefix(f"{UNITS}/")))]
+def is_older_unit(content: bytes) -> bool:
+    """Tell whether a container's unit is from before 0.9.0, and so cannot start any more."""
+    return RUNTIME.encode() not in content
 
 
-def extract_tag_digest(stored: FileItem, unit: str) -> Iterator[FileItem]:
-    """Yield the file with the digest of the image's tag, if the unit is of 0.5.0, and ends with that in a comment."""
-    if digest := (stored.content or b"").partition(TAG_COMMENT)[2].strip():
-        yield replace(stored, path=release_path(unit), content=digest)
+def extract_tag_digest(unit: bytes) -> bytes:
+    """Return the digest of the image's tag, with which a unit of 0.5.0 ends. Later ones have a file for it."""
+    return unit.partition(TAG_COMMENT)[2].strip()

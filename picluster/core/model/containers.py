@@ -1,6 +1,7 @@
-"""Containers, ports and volumes of services, as frozen values."""
+"""Containers, ports and volumes of services, as frozen values.
 
-from __future__ import annotations
+The annotations are not postponed: each daemon reads containers by them when it starts, and would have to compile them.
+"""
 
 import enum
 import posixpath
@@ -51,7 +52,7 @@ class Port:
     at: str = ""
     """The only IP address at which it is open; empty: all addresses of the node."""
 
-    def collides(self, other: Port) -> bool:
+    def collides(self, other: "Port") -> bool:
         """Tell whether one node cannot open both ports, since number and protocol are equal and their addresses overlap."""
         return str(self) == str(other) and (self.at == other.at or not self.at or not other.at)
 
@@ -425,7 +426,7 @@ class Container:
         mounts: tuple[Mount | Tmpfs | UnmanagedMount, ...] = (*self.mounts, *self.tmpfs, *self.unmanaged_mounts)
         return frozenset(posixpath.normpath(mount.target) for mount in mounts)
 
-    def without_unit_settings(self) -> Container:
+    def without_unit_settings(self) -> "Container":
         """Return only the settings that the daemons of a node act on. The others matter to its unit alone."""
         return Container(
             "",

@@ -2,11 +2,11 @@
 
 import base64
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import field
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.containers import MOUNTS, SEEDS, container_unit_name, is_within
+from picluster.core.model.containers import MOUNTS, SEEDS, container_unit_name, is_within, service_of_unit
 from picluster.core.private_values import VALUES_FILE
 
 UNITS = "/etc/systemd/system"
@@ -55,6 +55,12 @@ def belongs_to_containers(item: Item, services: Collection[str]) -> bool:
     if isinstance(item, FileItem):
         return any(is_container_file(item.path, service) for service in services)
     return isinstance(item, ImageItem) and item.service in services
+
+
+def find_container_units(items: Iterable[Item]) -> dict[str, FileItem]:
+    """Return the unit files among the items, by their containers."""
+    files = (item for item in items if isinstance(item, FileItem) and item.content)
+    return {name: file for file in files if (name := service_of_unit(file.path.removeprefix(f"{UNITS}/")))}
 
 
 def is_owner_file(item: Item) -> bool:

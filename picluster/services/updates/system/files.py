@@ -34,8 +34,16 @@ from picluster.provision.remote.replicator import reload_replicator
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link, write_content
 from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
-from picluster.services.migrations import list_older_units
-from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem, belongs_to_containers, is_owner_file
+from picluster.services.migrations import is_older_unit
+from picluster.services.updates.items import (
+    FileItem,
+    ImageItem,
+    Item,
+    StampItem,
+    belongs_to_containers,
+    find_container_units,
+    is_owner_file,
+)
 from picluster.services.updates.node_paths import OPEN, PREVIOUS, PROGRAM, RESTORED, RUN, lasting_hook_path, run_path
 from picluster.services.updates.record import Phase, Side, UpdateRecord, offer_stamp_name
 from picluster.services.updates.system.earlier_units import list_private_settings
@@ -233,7 +241,7 @@ class UpdateFiles:
             return update
         self.save_record(replace(update, side=Side.MIXED))
         items = update.new if side is Side.NEW else update.old
-        self._install_items(self._render_items(update, side) if list_older_units(items) else items)
+        self._install_items(self._render_items(update, side) if _list_older_units(items) else items)
         self._reload_units()
         return self.save_record(replace(update, side=side))
 
@@ -332,7 +340,7 @@ class UpdateFiles:
     def list_earlier_items(self, update: UpdateRecord) -> tuple[Item, ...]:
         """Return the items by which a rollback brings back the version from before this update."""
         items = self._render_items(update, Side.OLD)
-        if names := " and ".join(list_older_units(items)):
+        if names := " and ".join(_list_older_units(items)):
             raise ProvisionError(
                 f"this node no longer has the earlier image or settings of {names}. "
                 "Set the earlier version in the inventory and run picluster up"
@@ -446,6 +454,10 @@ class UpdateFiles:
             return None
         except ProvisionError as error:
             raise ProvisionError(f"{error}. Delete {self._folder / file_name}, then run picluster up") from error
+
+
+def _list_older_units(items: Iterable[Item]) -> list[str]:
+    return [name for name, unit in find_container_units(items).items() if is_older_unit(unit.content or b"")]
 
 
 def _make_version_stamp(name: str, version: Version | None) -> StampItem:

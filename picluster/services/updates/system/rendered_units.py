@@ -7,19 +7,19 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.core.model.containers import IMAGES, Volume, service_of_unit
+from picluster.core.model.containers import IMAGES, Volume
 from picluster.core.model.services import Service, drop_in_path
 from picluster.core.private_values import Values, format_values, parse_values
 from picluster.errors import PiclusterError
 from picluster.provision.versions import Version
-from picluster.services import migrations
 from picluster.services.containers.image import read_health_check, read_volumes
 from picluster.services.containers.install import format_container_unit
 from picluster.services.containers.private_values import collect_values, has_hidden_values, load_revealed, values_path
 from picluster.services.install import service_resources
+from picluster.services.migrations import extract_tag_digest
 from picluster.services.system.stored_images import read_image_configuration
-from picluster.services.updates.items import UNITS, FileItem, ImageItem, Item
-from picluster.services.updates.node_paths import lasting_hook_path
+from picluster.services.updates.items import FileItem, ImageItem, Item, find_container_units
+from picluster.services.updates.node_paths import lasting_hook_path, release_path
 from picluster.services.updates.system.earlier_units import hide_values_in_units, read_installed_values
 from picluster.services.updates.versions import has_settings_of
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
@@ -34,15 +34,14 @@ def render_units(items: Sequence[Item], version: Version | None, inventories: Se
     items = tuple(hide_values_in_units(items, root))
     files = {item.path: item for item in items if isinstance(item, FileItem)}
     images = {item.service: item.target for item in items if isinstance(item, ImageItem) and item.target}
-    for unit in list(files.values()):
-        if unit.content and (name := service_of_unit(unit.path.removeprefix(f"{UNITS}/"))):
-            with suppress(OSError, ValueError, StopIteration):
-                stored = files.get(values_path(name))
-                values = parse_values(stored.content) if stored and stored.content else read_installed_values(name, root)
-                service, folders = next(_find_descriptions(name, values, version or Version(), inventories))
-                image = root / (images.get(name) or str((root / IMAGES[1:] / name).readlink())).lstrip("/")
-                rendered = [*_render_unit(service, image, unit), *_render_drop_ins(service, folders, files)]
-                files |= {item.path: item for item in rendered}
+    for name, unit in find_container_units(items).items():
+        with suppress(OSError, ValueError, StopIteration):
+            stored = files.get(values_path(name))
+            values = parse_values(stored.content) if stored and stored.content else read_installed_values(name, root)
+            service, folders = next(_find_descriptions(name, values, version or Version(), inventories))
+            image = root / (images.get(name) or str((root / IMAGES[1:] / name).readlink())).lstrip("/")
+            rendered = [*_render_unit(service, image, unit), *_render_drop_ins(service, folders, files)]
+            files |= {item.path: item for item in rendered}
     return (*(item for item in items if not isinstance(item, FileItem)), *files.values())
 
 
@@ -69,7 +68,8 @@ def _render_unit(service: Service, image: Path, stored: FileItem) -> Iterator[Fi
     yield replace(stored, content=text.encode())
     if values := collect_values(service.container):
         yield replace(stored, path=values_path(service.name), content=format_values(values), mode=0o600)
-    yield from migrations.extract_tag_digest(stored, service.unit)
+    if digest := extract_tag_digest(stored.content or b""):
+        yield replace(stored, path=release_path(service.unit), content=digest)
 
 
 def _render_drop_ins(service: Service, folders: Sequence[Volume], files: Mapping[str, FileItem]) -> Iterator[FileItem]:
