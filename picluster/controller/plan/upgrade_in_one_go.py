@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from picluster.agent.clients.agent_client import AskAgent
 from picluster.controller.edits.holdings import FirstStart, Holdings, Journal
@@ -41,10 +42,12 @@ from picluster.provision.plan import Change
 from picluster.provision.steps import InstallPackages
 from picluster.provision.versions import PartKind
 from picluster.services.install.service_resources import ORDERS, get_installed_entries, unit_entry
+from picluster.volumes.daemon.first_copy import FIRST_COPIES
 
 DAEMONS = ("picluster-notifier", "picluster-companion", "picluster", "picluster-executor", "picluster-volumes")
 """In the order in which they stop."""
 STORED_ORDERS = f"{ORDERS_DIR}/{ORDERS_FILE_NAME}"
+STOP_DROP_IN = "picluster-upgrade.conf"
 ORDER = re.compile(r"[0-9]+ (stopped|started) \S+")
 REPEAT = "Apps may stay stopped until you run picluster upgrade again. No data is lost"
 
@@ -61,6 +64,27 @@ class AwaitUnitsStopped(CommandRequest[None]):
         return f"timeout {self.patience_s} sh -c {shlex.quote(loop)} || true"
 
 
+class KeepLayer(CommandRequest[None]):
+    """Have a container of 0.6.0 or 0.7.0 stay in Podman's store when it stops, so that its next start finds its layer.
+
+    These releases remove a container at its stop, and afterwards one that has a mark. A new volume for the layer begins
+    on this node.
+    """
+
+    rights = Rights.ROOT
+    service: Service
+
+    def command(self) -> str:
+        service = self.service
+        drop_ins = f"/run/systemd/system/{service.unit}.d"
+        stop = f"ExecStop=podman stop --ignore --time={service.stop_s} {service.name}"
+        return (
+            f"mkdir -p {drop_ins} {FIRST_COPIES} && touch {FIRST_COPIES}/{service.locate_layer_files()[0].name} && "
+            f"printf '%s\\n' '[Service]' ExecStop= {shlex.quote(stop)} >{drop_ins}/{STOP_DROP_IN} && "
+            f"systemctl daemon-reload && rm -f /run/picluster-container.{service.name} && sync"
+        )
+
+
 class StopDaemons(CommandRequest[None]):
     """Stop and disable picluster's daemons. The plan enables them when it has installed the new software."""
 
@@ -70,6 +94,7 @@ class StopDaemons(CommandRequest[None]):
         units = " ".join(f"{name}.service" for name in DAEMONS)
         present = "[ -e /etc/systemd/system/$unit ] || continue"
         return (
+            f"rm -f /run/systemd/system/*.d/{STOP_DROP_IN}; "
             f"for unit in {units}; do {present}; systemctl disable --quiet $unit || exit; done; sync; "
             f"for unit in {units}; do {present}; systemctl stop $unit || exit; done"
         )
@@ -110,6 +135,7 @@ class ClusterStop:
         self._run_on_all(self._install_packages, "installing packages", "Nothing was stopped")
         journal = self._build_journal(services, first_starts)
         self._run_on_all(lambda _node, shell: send(shell, HoldUnits(self.who, journal)), "preparing")
+        self._run_on_all(partial(self._keep_layers, journal), "preparing")
         running = [service for service in reversed(services) if service.name in journal.stopped]
         self._run_on_all(lambda _node, shell: _order_stop(shell, running), "stopping the apps")
         hold = HoldUnits(self.who, journal, [service.unit for service in services])
@@ -170,6 +196,11 @@ class ClusterStop:
         [plan] = (plan for plan in self.survey.plan.nodes if plan.node == node.name)
         changes = (change for change in plan.changes if change.part == "packages" or not has_new_service)
         self._apply(node, shell, [one for one in changes if any(isinstance(step, InstallPackages) for step in one.steps)])
+
+    def _keep_layers(self, journal: Journal, node: Node, shell: Shell) -> None:
+        for service in list_local_layers(self.inventory, self.survey.facts[node.name]):
+            if FirstStart(service.name, str(service.address), node.name) in journal.first_starts:
+                send(shell, KeepLayer(service))
 
     def _stop_daemons(self, node: Node, shell: Shell) -> None:
         send(shell, StopDaemons())

@@ -12,6 +12,9 @@ from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import AskBlank, Blank
 
+FIRST_COPIES = "/var/lib/picluster/first-copies"
+"""Has an empty file for each volume whose services have stopped here for `picluster upgrade`, and left their layers."""
+
 
 class FirstCopy:
     def __init__(self, node: LocalNode, record: MajorityRecord) -> None:
@@ -26,7 +29,7 @@ class FirstCopy:
         node = self._node
         if volume.name not in self._was_in_use:
             is_running = bool(node.running_at_address(volume.name))
-            self._was_in_use[volume.name] = is_running and not node.is_awaited(volume.name)
+            self._was_in_use[volume.name] = node.has_layers(volume.name) or (is_running and not node.is_awaited(volume.name))
 
     def may_begin_here(self, volume: Volume) -> bool:
         """Raises VolumeWaitsError if only a silent node could tell."""

@@ -308,6 +308,8 @@ class LocalNode:
     """The single-instance services that are at the address of a volume's services and have processes here."""
     is_awaited: Callable[[str], bool] = lambda _volume: False
     """Whether the start of a service waits for a volume."""
+    has_layers: Callable[[str], bool] = lambda _volume: False
+    """Whether the services of a volume have left files here that they will take into it."""
     has_initial_data: Callable[[Volume], bool] = lambda _volume: True
     """Whether the directory at a volume's path has files. Raises OSError."""
     read_note: Callable[[str], str | None] = lambda _name: None

@@ -21,6 +21,7 @@ class Shared:
     is_awaited = False
     neighbours = ("proxy",)
     with_files = ()
+    with_layers = ()
     with_0_7_0 = ()
 
     def replicator(self, name):
@@ -28,6 +29,7 @@ class Shared:
             super().replicator(name)._node,
             is_awaited=lambda _volume: self.is_awaited,
             running_at_address=lambda _volume: self.neighbours if name == "pi2" else (),
+            has_layers=lambda _volume: name in self.with_layers,
             has_initial_data=lambda _volume: name in self.with_files,
         )
         return Replicator(node)
@@ -65,6 +67,13 @@ def house(request, monkeypatch):
     for replicator in made.replicators.values():
         with suppress(VolumeError):
             replicator.close("diary")
+
+
+def test_it_begins_where_a_stopped_app_has_left_its_layer(house):
+    house.neighbours, house.with_layers = (), ("pi2",)
+    assert house.poll() == ""
+    house.open_on("pi2")
+    assert house.records["pi3"].read("diary").writer == "pi2"
 
 
 def test_it_begins_on_the_holder_and_is_copied_to_the_first_node(house):
