@@ -34,6 +34,7 @@ from picluster.volumes import requests
 from picluster.volumes.daemon.agent_reports import AgentReports
 from picluster.volumes.daemon.daemon import POLL_INTERVAL_S, Replicator
 from picluster.volumes.daemon.endpoints import PORT_OFFSET, Endpoint, Endpoints
+from picluster.volumes.daemon.first_copy import FIRST_COPIES
 from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.last_changes import SILENCE_S
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
@@ -409,6 +410,7 @@ def build_local_node(
         is_unbroken=lambda volume, end_ns: is_unbroken(list_services(volume), end_ns),
         running_at_address=lambda volume: list(filter(processes.pids, get_assignment().services_at_address.get(volume, ()))),
         is_awaited=lambda volume: read_note(opening_note_name(volume)) is not None,
+        has_layers=lambda volume: Path(FIRST_COPIES, volume).exists(),
         has_initial_data=lambda volume: Path(volume.path).exists() and any(Path(volume.path).iterdir()),
         read_note=read_note,
     )
