@@ -373,7 +373,6 @@ def build_local_node(
         return max(map(lease_end_ns, list_services(volume)), default=0)
 
     def list_running_services(volume: str) -> list[str]:
-        """Return the services of the volume that have processes on this node."""
         return [service for service in list_services(volume) if processes.pids(service)]
 
     return LocalNode(
