@@ -169,7 +169,7 @@ def _remove_apps(text: str, names: Collection[str]) -> str:
     pieces = []
     position = 0
     for statement in scan_statements(text):
-        if statement.path[0] in ("apps", "format") or statement.path[:2] in ((APP_FILES, name) for name in names):
+        if statement.path[0] in ("apps", "format") or statement.path[:2] in [(APP_FILES, name) for name in names]:
             pieces.append(text[position : statement.begin] + "\n" * text.count("\n", statement.begin, statement.end))
             position = statement.end
     return "".join(pieces) + text[position:]

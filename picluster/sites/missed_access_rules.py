@@ -56,12 +56,7 @@ def judge_access_rules(snapshot: ClusterSnapshot, node: str, together_s: float, 
     """
     service = next((view for view in snapshot.services if view.name == name), None)
     floating = snapshot.find_address(service.address) if service else None
-    if (
-        service is None
-        or floating is None
-        or not snapshot.quorum.is_held
-        or not (own := service.report_of(node))
-    ):
+    if service is None or floating is None or not snapshot.quorum.is_held or not (own := service.report_of(node)):
         return None
     if own.find_reason(Code.OUTDATED, Code.NO_EXECUTOR):
         return False if own.find_reason(Code.OUTDATED) else None

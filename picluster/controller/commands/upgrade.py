@@ -24,11 +24,12 @@ from picluster.controller.cluster.commands.final_plan import find_applied_settin
 from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption
-from picluster.controller.commands.up_run import PlannedRound, UpRun, UpSettings
+from picluster.controller.commands.up_run import PlannedRound, UpRun
 from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
+from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.up import Survey, stops_the_agent

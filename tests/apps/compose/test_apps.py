@@ -21,7 +21,7 @@ from picluster.services.containers.podman_command import format_podman_options
 from picluster.services.containers.private_values import collect_all_values, load_revealed
 from picluster.services.install.service_files import read_service_files
 from tests.apps.compose.folder import HOME, converted
-from tests.podman import arguments_of, settings_of
+from tests.podman import arguments_of
 
 APP = '[apps.news]\ncompose = "news/compose.yml"\naddress = "192.168.1.60"\nnodes = ["pi1", "pi2"]\n'
 NEWS = """\

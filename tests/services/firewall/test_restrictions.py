@@ -139,7 +139,7 @@ def test_the_page_of_a_guarded_pihole_is_closed_at_port_80_too(house):
     pihole = f'[addresses.pihole]\naddress = "{NOTES}"\n[services.pihole]\nimage = "pihole/pihole:1"\naddress = "pihole"\n'
     pihole += f'run = "everywhere"\nnetwork = "host"\nports = ["8053"]\nenvironment = {variables}\n'
     house.install(BASE + pihole + format_site(port=8053, service="pihole"))
-    [rules] = (text for service in house.inventory.services for path, text in service.made_files if path.endswith("page.nft"))
+    [rules] = (text for one in house.inventory.services for path, text in one.made_files if path.endswith("page.nft"))
     house.run("pi1", f"nft '{rules}'")
     house.serve("pi1", "pihole", 8053)
     assert list_admitted(house, NOTES, 8053) == {*PIS}
