@@ -126,9 +126,12 @@ class NodePlanner:
     def prepare(self, facts: Mapping[str, Facts]) -> None:
         """Remember the facts, and find the wheels and container images for the nodes that have none yet.
 
-        Both are stored by node, so later calls only update that node's facts.
+        Both are stored by node, so later calls only update that node's facts. An earlier format of the inventory stays for
+        the whole run, whose last check would otherwise find a difference on the nodes that it has just upgraded.
         """
         self._facts |= facts
+        text = fit_to_nodes(self._material.inventory_text, self._facts, self._inventory.node_names)
+        self._material = replace(self._material, inventory_text=text)
         missing = {name: node_facts for name, node_facts in facts.items() if name not in self._wheels}
         if missing:
             self._wheels |= self._software(missing)
@@ -138,9 +141,7 @@ class NodePlanner:
         """Return the changes that the node needs, with the wheels and images that `prepare` has found for it."""
         wheels = self._wheels.get(node.name, ())
         digest = hashlib.sha256(" ".join(wheel.digest for wheel in wheels).encode()).hexdigest()
-        text = fit_to_nodes(self._material.inventory_text, self._facts | {node.name: facts}, self._inventory.node_names)
-        images = self._images.get(node.name)
-        material = replace(self._material, inventory_text=text, wheels=wheels, software=digest, images=images)
+        material = replace(self._material, wheels=wheels, software=digest, images=self._images.get(node.name))
         asked = self._asked[node.name]
         plan = build_node_plan(self._inventory, node, material, facts, now_s=asked.now_s, asked=asked.question)
         return replace(
