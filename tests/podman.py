@@ -69,7 +69,7 @@ def arguments_of(unit):
 
 
 def list_preparations(settings):
-    """As the units of 0.9.0 and earlier have them."""
+    """As the units of 0.9.0 have them."""
     return [
         *([["layer", *settings.layer]] if settings.layer else []),
         *(["adopt", *adoption] for adoption in settings.adoptions),
@@ -79,13 +79,10 @@ def list_preparations(settings):
     ]
 
 
-def list_released_start_words(unit):
-    """The arguments of the step by which a unit of 0.8.0 has started this container."""
+def format_settings_of_0_9(unit):
     settings = reveal_settings(settings_of(unit))
-    preparations = (word for one in list_preparations(settings) for word in (*one, *[""] * (one[0] == "renew")))
-    step = "run-once" if settings.is_oneshot else "start"
     command = [settings.podman, "run", *build_arguments(settings)]
-    return [step, words(unit, "ExecStart")[2], settings.image, settings.user, *preparations, "--", *command]
+    return json.dumps({"image": settings.image, "podman": command, "preparations": list_preparations(settings)})
 
 
 def unit_of(text, *image):
@@ -129,9 +126,8 @@ class Podman:
         here = {"/usr/bin/podman": "late-podman", "--detach": "--network=none", "--sdnotify=conmon": "--sdnotify=ignore"}
         for word, replacement in here.items():
             unit = unit.replace(f'"{word}"', f'"{replacement}"')
-        if self.has_released_units:
-            return self.run(self.script.path, *list_released_start_words(unit))
-        return self.run(*words(unit, "ExecStart"), content=input_of(unit).encode())
+        settings = format_settings_of_0_9(unit) if self.has_released_units else input_of(unit)
+        return self.run(*words(unit, "ExecStart"), content=settings.encode())
 
 
 @contextmanager

@@ -22,8 +22,7 @@ RESTORE_UNFINISHED = "restore-unfinished"
 
 
 class UnitStep(StrEnum):
-    """The names of single steps. A rollback brings back the units of an earlier release, so none is ever renamed or
-    removed."""
+    """The names of single steps. During an upgrade, the units of the neighbouring release call them too."""
 
     CHECK_PERMIT = "check-permit"
     CHECK_ORDERS = "check-orders"
@@ -31,32 +30,14 @@ class UnitStep(StrEnum):
     CHECK_FOLDERS = "check-folders"
     CHECK_SHARES = "check-shares"
     PREPARE_UPDATE = "prepare-update"
-    OPEN = "open"
-    CLOSE = "close"
-    PLANT_SEED = "plant-seed"
     MAKE_FOLDERS = "make-folders"
     PREPARE_FIREWALL = "prepare-firewall"
-    PREPARE_DECOY = "prepare-decoy"
-    RESERVE_PORTS = "reserve-ports"
-    AWAIT_PORT = "await-port"
-    NETWORK_HOOK = "network-hook"
-    LAYER_HOOK = "layer-hook"
     RELOAD_NETWORK = "reload-network"
-    START = "start"
-    RUN_ONCE = "run-once"
-    STOP = "stop"
-    CLEAN_UP = "clean-up"
-    MAKE_ROOM = "make-room"
-    APPLY_LOG = "apply-log"
-    WATCH_LAYERS = "watch-layers"
     REQUIRE_VERIFICATION = "require-verification"
     TRIM_LOGS = "trim-logs"
-    AWAIT_READY = "await-ready"
-    WATCH_HEALTH = "watch-health"
     DRAIN = "drain"
     AWAIT_ACCESS_RULES = "await-guards"
     AWAIT_HANDOVER = "await-handover"
-    ALLOW_VPN_NETWORKS = "allow-vpn-networks"
 
 
 @lru_cache(maxsize=1_024)

@@ -14,7 +14,7 @@ picluster 0.9.0 replaced layers without the owner's asking, and may have left th
         trial/            a fresh layer that was mounted in place of `current`. The next start sets it aside
         old-trial-TIME/   one on which the container has exited too. Only the owner deletes it
 
-`SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
+`SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from the card.
 """
 
 REPLACED_PREFIX = "old-"
@@ -36,12 +36,12 @@ DISPOSABLE = "/var/lib/picluster/disposable"
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 """For each container, the layers that only this node has:
 
-    NAME/NUMBER_DATE/    a layer that picluster 0.7.0 has set aside
-    NAME/has-data        0.7.0 has found data in the layer of the present container
-    NAME/current/        its layer while it has a unit of 0.7.0. The first start by a later unit moves it into the volume
+    NAME/current/        its layer. Unless `on-card` exists, the next start moves it into the volume
     NAME/aside-TIME/     that layer, if it has not fitted into the volume
     NAME/on-card         its volume cannot hold a layer, so this folder stands in for `VOLUME/_layers/NAME`
     NAME/managed         Podman's own layer has none of its files any more
+
+`picluster.runtime.system.migrations` describes other files there.
 """
 MARK = "has-data"
 ON_CARD = "on-card"

@@ -1,6 +1,7 @@
-"""Reads the settings of units that picluster 0.9.0 has written. They stay installed until `upgrade` renews them.
+"""Converts what earlier releases have left on a node. `picluster.runtime.system.migrations` moves their layers.
 
-These have the whole command line as `podman`, and the work on folders as `preparations`, each a list of words.
+The units of 0.9.0 stay installed until `upgrade` renews them. Their settings have the whole command line as `podman`, and
+the work on folders as `preparations`, each a list of words.
 """
 
 from __future__ import annotations
@@ -9,10 +10,13 @@ import json
 import re
 from collections.abc import Iterable, Sequence
 
-from picluster.runtime.places import HOOKS
 from picluster.runtime.rules.podman_arguments import add_options, format_publish_option
 from picluster.runtime.unit_settings import Adoption, BindMount, FilledFolder, Layer, Ports, UnitSettings, decode_settings
 
+HOOKS = "/usr/local/share/picluster-hooks"
+"""A unit of 0.9.0 names this folder to give its container a name server."""
+FORMER_FORWARD_CHAIN = "DOCKER-USER"
+"""0.8.0 and earlier have accepted forwarded packets here, above the owner's rules. Such a rule lasts until the next boot."""
 PORTS = r"(?:(?:\[?(?P<at>.+?)\]?:)?(?P<number>\d*)(?:-\d+)?:)?(?P<inside>\d+)(?:-(?P<last>\d+))?/(?P<protocol>[a-z]+)"
 
 
@@ -23,10 +27,10 @@ def parse_settings(text: str) -> tuple[UnitSettings, list[str]]:
         return decode_settings(values)
     preparations = values.pop("preparations", ())
     settings, unknown_keys = decode_settings(values)
-    return convert_settings(settings, command, preparations), unknown_keys
+    return _convert_settings(settings, command, preparations), unknown_keys
 
 
-def convert_settings(settings: UnitSettings, command: Sequence[str], preparations: Iterable[Sequence[str]]) -> UnitSettings:
+def _convert_settings(settings: UnitSettings, command: Sequence[str], preparations: Iterable[Sequence[str]]) -> UnitSettings:
     position = command.index(settings.image) if settings.image in command else len(command)
     settings = settings._replace(podman="".join(command[:1]), command=command[position + 1 :])
     for word in command[2:position]:

@@ -31,8 +31,6 @@ NAME_SERVER = "127.0.0.11"
 GATEWAY = "10.88.0.1"
 """The node, seen from a container in Podman's default network. Podman 4.3, of Debian 12, does not know `host-gateway`."""
 CONTAINERS = "10.88.0.0/16"
-HOOKS = "/usr/local/share/picluster-hooks"
-"""A unit names this folder to give its container a name server."""
 # The hook reads these annotations, since Podman 5 fills a container's /etc/hosts and resolv.conf only after the hooks.
 NAMES = "picluster.names"
 UPSTREAM = "picluster.upstream"

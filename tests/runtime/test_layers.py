@@ -65,7 +65,7 @@ def test_changes_outlast_the_container_and_leave_no_mount(app):
     assert app.layers.stat().st_mode & 0o077 == 0
 
 
-def test_the_units_of_0_8_and_of_today_share_the_layer(app):
+def test_the_units_of_0_9_and_of_today_share_the_layer(app):
     for expected in ("1", "11", "111"):
         app.podman.has_released_units = not app.podman.has_released_units
         assert app.run("printf 1 >>/note; cat /note", mounts='"data/photos:/data"') == expected

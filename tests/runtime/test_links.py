@@ -29,7 +29,7 @@ start() {
     printf '%s\n' "link set lo up" "link set eth0 up" "address add $3/16 dev eth0" "route add default via 10.88.0.1" |
         within "$4" ip -batch -
     echo '{"linux":{"namespaces":[{"type":"network","path":"'"/run/netns/$4"'"}]}}' |
-        within "$1" sh -ec '"$0" network-hook; :' "$top/$1/picluster-step" "--name=$2" >/dev/null
+        within "$1" "$top/$1/caller" "$2" >/dev/null
     serve "$4" 80
 }
 serve() { mkdir "www-$1"; echo "$1" >"www-$1/index.html"; within "$1" busybox httpd -p "$2" -h "www-$1"; }
@@ -90,6 +90,7 @@ def test_containers_reach_exactly_their_peers_wherever_these_run(tmp_path):
         (top / "all").write_text(format_links(inventory, inventory.services))
         for node in (StepScript(top / "pi1"), StepScript(top / "pi2")):
             node.write_rules(inventory, node.root.name)
+            node.write_caller("hook", 'run_hook("network", name=arguments[0])')
             node.stand_in("iptables")
             node.write(LINKS[1:])
             node.stand_in("podman")

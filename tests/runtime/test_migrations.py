@@ -5,7 +5,6 @@ import json
 import pytest
 
 from picluster.runtime.migrations import parse_settings
-from picluster.runtime.places import HOOKS
 from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
 from picluster.runtime.unit_settings import Ports, format_settings_lines
 from tests.podman import list_preparations, settings_of
@@ -29,7 +28,16 @@ PREPARATIONS = [
 ]
 STORED = {
     "image": "id",
-    "podman": ["/usr/bin/podman", "run", f"--hooks-dir={HOOKS}", *OPTIONS, "id", "serve", "--env=NO=OPTION", "id"],
+    "podman": [
+        "/usr/bin/podman",
+        "run",
+        "--hooks-dir=/usr/local/share/picluster-hooks",
+        *OPTIONS,
+        "id",
+        "serve",
+        "--env=NO=OPTION",
+        "id",
+    ],
     "seeds": [["/srv/web", "data", "/var/lib/picluster/seeds/web"]],
     "preparations": PREPARATIONS,
     "database_logs": [["/srv/web/./a.db", "/srv/web/./_databases/web/1/a.db"]],

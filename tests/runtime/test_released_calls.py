@@ -1,4 +1,4 @@
-"""After an upgrade or a rollback, the units of an earlier release call today's steps."""
+"""During an upgrade, the units of the neighbouring release call today's steps."""
 
 import ast
 import inspect
@@ -6,10 +6,9 @@ import inspect
 import pytest
 
 from picluster.core.unit_steps import UnitStep
+from picluster.provision.migrations import NEIGHBOUR
 from picluster.runtime.system.steps import STEPS
 from tests.support.releases import RELEASES, unpack_release
-
-WITH_STEPS = list(RELEASES)[list(RELEASES).index("0.6.0") :]
 
 
 def list_calls(package):
@@ -26,9 +25,8 @@ def list_calls(package):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", WITH_STEPS)
-def test_each_step_takes_the_arguments_that_a_release_gave_it(tmp_path, release):
-    unpack_release(RELEASES[release], tmp_path)
+def test_each_step_takes_the_arguments_that_a_release_gave_it(tmp_path):
+    unpack_release(RELEASES[NEIGHBOUR], tmp_path)
     calls, refused = set(list_calls(tmp_path / "picluster")), []
     for step, count, has_more in calls:
         signature = inspect.signature(STEPS[step])
@@ -36,5 +34,5 @@ def test_each_step_takes_the_arguments_that_a_release_gave_it(tmp_path, release)
             (signature.bind_partial if has_more else signature.bind)(*["word"] * (count + has_more))
         except TypeError as error:
             refused.append(f"{step}: {error}")
-    assert calls & {(UnitStep.OPEN, 2, False), (UnitStep.CHECK_ORDERS, 1, False)}
+    assert (UnitStep.CHECK_ORDERS, 1, False) in calls
     assert refused == []

@@ -3,8 +3,10 @@
 import json
 import os
 import socket
+import subprocess
 import threading
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -13,6 +15,7 @@ from picluster.core.model.volume_notes import opening_note_name, parse_opening_n
 from picluster.core.requests import answer_request_line
 from picluster.core.system.clock import BootClock
 from picluster.errors import VolumeError
+from picluster.runtime.system.checks import watch_health
 from picluster.runtime.system.reverse_proxy import await_handover
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.install.seed_archives import pack_seed_archive
@@ -21,6 +24,7 @@ from picluster.volumes.requests import AdmitFolders, CloseVolume, OpenVolume
 from picluster.volumes.system.replicator_socket import read_note
 from tests.patience import until
 
+WEB = {"stop_s": 7, "notes_end": True}
 TC_LOG = b"\xfe\x23\x05\x74"
 AWKWARD = 'a "word", “quoted” \\n \\ $HOME 100% \t-e ä \x01 "error": "x"'
 WITHOUT_ROOTS_RIGHTS = "setpriv --bounding-set=-dac_override,-dac_read_search"
@@ -53,6 +57,11 @@ def replicator(script, handle):
 
 def refuse():
     raise VolumeError(f"{AWKWARD} 📷 \udcff")
+
+
+def open_volume(script):
+    script.write("run/picluster-executor/leases/web", f"{10**15} 0 web.service\n")
+    return script.run_command("admit", "web", "volume=home")
 
 
 def read_opening_note(script):
@@ -94,7 +103,7 @@ def test_a_stopped_service_stays_stopped(script, on_card, in_memory, maintenance
 
 def test_the_executor_sees_a_start_wait_for_its_volume(script):
     with replicator(script, lambda: {"data": f"{read_opening_note(script)[1:]} {AWKWARD}"}) as requests:
-        result = script.run("open", "home", "web")
+        result = open_volume(script)
     assert requests == [OpenVolume("home", "web")]
     assert (result.returncode, result.stderr) == (0, f"home: ('', False) {AWKWARD}\n")
     assert read_opening_note(script) is None
@@ -104,18 +113,18 @@ def test_a_refusal_is_noted_until_an_attempt_succeeds(script):
     cause = f"{AWKWARD} 📷 ?"
     before_ns = BootClock().now_ns()
     with replicator(script, refuse):
-        assert script.run("open", "home", "web").returncode == 1
+        assert open_volume(script).returncode == 1
     since_ns, *refusal = read_opening_note(script)
     assert (since_ns >= before_ns, refusal) == (True, [cause, True])
     with replicator(script, lambda: {"data": read_opening_note(script)[1]}):
-        assert script.run("open", "home", "web").stderr == f"home: {cause}\n"
+        assert open_volume(script).stderr == f"home: {cause}\n"
     assert read_opening_note(script) is None
 
 
 @pytest.mark.parametrize("restarts", [0, 1])
 def test_a_start_waits_for_a_replicator_that_starts_or_restarts(script, restarts):
     results = []
-    start = threading.Thread(target=lambda: results.append(script.run("open", "home", "web")))
+    start = threading.Thread(target=lambda: results.append(open_volume(script)))
     start.start()
     until(lambda: read_opening_note(script), "the start waits")
     for _ in range(restarts):
@@ -129,7 +138,7 @@ def test_a_start_waits_for_a_replicator_that_starts_or_restarts(script, restarts
 @pytest.mark.parametrize(("handle", "code"), [(dict, 0), (refuse, 1)])
 def test_a_stop_closes_its_volume(script, handle, code):
     with replicator(script, handle) as requests:
-        assert script.run("close", "home", "web").returncode == code
+        assert script.run_command("release", "web", "home").returncode == code
     assert requests == [CloseVolume("home", "web")]
 
 
@@ -166,32 +175,35 @@ def test_a_seed_is_planted_once_for_each_archive(script, source, planted):
         os.setxattr(volume, "user.test", b"")
     except OSError as error:
         pytest.skip(f"temporary files have no extended attributes: {error}")
-    step = ("plant-seed", "web", volume, "my \\tconf", script.root / "archive")
-    assert (script.run(*step).returncode, (volume / planted).exists()) == (0, False)
+    script.stand_in("podman")
+    start = partial(
+        script.run_command, "start", "web", settings={"seeds": [[volume, "my \\tconf", script.root / "archive"]]}
+    )
+    assert (start().returncode, (volume / planted).exists()) == (0, False)
     for content in ("first", "second"):
         script.write("conf/name", content)
         archive = pack_seed_archive(script.root / source, read_only=False)
         (script.root / "archive").write_bytes(archive[:4])
         (script.root / "archive.1").write_bytes(archive[4:])
-        outcomes = {(script.run(*step).returncode, (volume / planted).stat().st_ctime_ns) for _ in range(3)}
+        outcomes = {(start().returncode, (volume / planted).stat().st_ctime_ns) for _ in range(3)}
         assert ((volume / planted).read_text(), [code for code, _ in outcomes]) == (content, [0])
 
 
 def test_a_restart_calls_podman_twice_and_a_skipped_start_never(script):
     script.stand_in("podman")
-    assert script.run("clean-up", "web", "note-end").returncode == 0
-    assert script.run("start", "web", "id", "", "--", "podman", "run", "id").returncode == 0
+    assert script.run_command("clean-up", "web", settings=WEB).returncode == 0
+    assert script.run_command("start", "web", settings=WEB).returncode == 0
     health = script.write("run/picluster-health.web")
-    assert script.run("stop", "web", 7, MAINPID="known").returncode == 0
-    assert script.run("clean-up", "web", "note-end").returncode == 0
+    assert script.run_command("stop", "web", settings=WEB, MAINPID="known").returncode == 0
+    assert script.run_command("clean-up", "web", settings=WEB).returncode == 0
     assert script.take_calls()[1:] == ["podman rm --force --ignore --time=7 web"]
     assert (health.exists(), (script.root / "run/picluster-notes").exists()) == (False, False)
 
 
 def test_a_container_that_cannot_be_removed_is_stopped(script):
     script.stand_in("podman", '[ "$1" != rm ]')
-    assert script.run("stop", "web", 7, MAINPID="known").returncode == 0
-    script.run("clean-up", "web", "note-end")
+    assert script.run_command("stop", "web", settings=WEB, MAINPID="known").returncode == 0
+    script.run_command("clean-up", "web", settings=WEB)
     assert script.take_calls()[1:] == ["podman stop --ignore --time=7 web", "podman rm --force --ignore --time=0 web"]
     assert (script.root / "run/picluster-container.web").exists(), "the next start removes it"
 
@@ -199,8 +211,8 @@ def test_a_container_that_cannot_be_removed_is_stopped(script):
 def test_the_exit_code_of_a_container_that_has_ended_by_itself_is_noted(script):
     script.stand_in("podman", "echo 3")
     mark = script.write("run/picluster-container.web")
-    script.run("stop", "web", 7, MAINPID="")
-    script.run("clean-up", "web", "note-end", INVOCATION_ID="abc")
+    script.run_command("stop", "web", settings=WEB, MAINPID="")
+    script.run_command("clean-up", "web", settings=WEB, INVOCATION_ID="abc")
     assert ((script.root / "run/picluster-notes/web.end/note").read_text(), mark.exists()) == ("abc 3\n", False)
 
 
@@ -210,14 +222,15 @@ def test_a_check_gets_the_process_of_its_container_with_other_words(script, inde
     bundle = script.write("abc/userdata/config.json", json.dumps({"process": process, "root": {}}, indent=indent)).parent
     script.stand_in("crun", f"cat >{bundle}/process")
     words = ["-e", AWKWARD, "", "two\nlines\n"]
-    as_conmon = ("sh", "-c", 'shift; MAINPID=$$ "$@"; exit', "-b", bundle)
-    assert script.run("await-ready", 60, *words, prefix=as_conmon).returncode == 0
+    as_conmon = ("sh", "-c", 'shift; "$@"; exit', "-b", bundle)
+    await_ready = script.write_caller("checks", "not await_ready(parent, 60, arguments, Supervisor())")
+    subprocess.run([*as_conmon, await_ready, *words], check=True, timeout=120)
     assert json.loads((bundle / "process").read_bytes()) == process | {"terminal": False, "args": words}
     assert script.take_calls() == ["crun exec --process=/dev/stdin abc"]
 
 
 def test_an_image_without_a_check_is_healthy(script):
-    assert script.run("watch-health", script.root / "health", 5, 5).returncode == 0
+    watch_health(0, str(script.root / "health"), 5, 5, ())
     assert (script.root / "health").read_text() == ""
 
 
@@ -227,9 +240,8 @@ def test_room_is_made_only_on_a_full_card(script, options, calls):
     (store := script.root / "var/lib/containers").mkdir(parents=True)
     script.stand_in("python3")
     on_card = ("unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o {options} card "$0" && exec "$@"', store)
-    for step in (("make-room", "container-web.service"), ("clean-up", "web")):
-        assert script.run(*step, prefix=on_card).returncode == 0
-        assert [call.split()[-1] for call in script.take_calls()] == ["container-web.service"] * calls
+    assert script.run_command("clean-up", "web", prefix=on_card).returncode == 0
+    assert [call.split()[-1] for call in script.take_calls()] == ["container-web.service"] * calls
 
 
 def test_a_copy_gets_its_runtime_folders(script):
@@ -267,7 +279,9 @@ def run_network_hook(script, annotations, capabilities=(), before="", after=""):
     file = script.write("config.json", json.dumps(configuration, separators=(",", ":")))
     script.stand_in("logger")
     script.stand_in("dnsmasq")
-    result = script.run("network-hook", prefix=("unshare", "--net", "sh", "-ec", f'{before}\n"$@" <"$0"\n{after}', file))
+    hook = script.write_caller("hook", 'run_hook("network", name="web")')
+    command = ["unshare", "--net", "sh", "-ec", f'{before}\n"$@" <"$0"\n{after}', file, hook]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert result.stdout.startswith(file.read_text()), script.take_calls()
     return result.stdout
 
@@ -322,5 +336,5 @@ def test_only_a_commit_log_for_small_pages_is_lengthened(script, folder, beginni
     log = script.write(f"srv/db/{folder}/tc.log")
     log.write_bytes(beginning.ljust(size, b"x"))
     script.stand_in("podman")
-    result = script.run("start", "db", "image", "", "create", f"{script.root}/srv/./db", "--", "podman", "run")
+    result = script.run_command("start", "db", settings={"created_folders": [f"{script.root}/srv/./db"]})
     assert (result.stderr, log.read_bytes()) == ("", beginning.ljust(size, b"x").ljust(new_size, b"\0"))

@@ -1,5 +1,8 @@
 """Copies of a node's scripts that keep all of their files in a folder, and can be given stand-ins for programs."""
 
+import hashlib
+import json
+import re
 import shlex
 import subprocess
 from types import SimpleNamespace
@@ -38,6 +41,25 @@ class StepScript:
     def run(self, *words, prefix=(), **variables):
         command = [*prefix, "env", *(f"{name}={value}" for name, value in variables.items()), self.path, *words]
         return subprocess.run(list(map(str, command)), capture_output=True, encoding="utf-8", timeout=120, check=False)
+
+    def run_command(self, *words, prefix=(), settings=None, **variables):
+        """Run a command of the runtime. `settings` are those of a container's unit, besides its image and Podman."""
+        command = [*prefix, "env", *(f"{name}={value}" for name, value in variables.items()), self.runtime, *words]
+        text = json.dumps({"image": "id", "podman": "podman", **(settings or {})}, default=str)
+        return subprocess.run(
+            list(map(str, command)), input=text, capture_output=True, encoding="utf-8", timeout=120, check=False
+        )
+
+    def write_caller(self, module, expression):
+        """Return a program for a part of a start. It exits with the `expression`, which may use its `arguments`, its
+        `parent` process, and all names in this module of `picluster.runtime.system`."""
+        source = f"import os\nfrom picluster.runtime.system.{module} import *\n"
+        source += f"def main(arguments, parent=os.getppid()):\n    return ({expression}) or 0\n"
+        digest = hashlib.sha256(source.encode()).hexdigest()
+        call = f"run_program('picluster.caller', '{digest}', {{'picluster.caller': {source!r},"
+        program = self.write("caller", re.sub(r"run_program\('[\w.]+', '\w+', \{", lambda _: call, self.runtime.read_text()))
+        program.chmod(0o755)
+        return program
 
     def redirect(self, unit_text):
         """Return the text of a unit that calls this copy."""

@@ -62,7 +62,7 @@ class InstalledUnit:
 
     @property
     def settings(self) -> UnitSettings | None:
-        """None for a unit of picluster 0.8.0 or earlier."""
+        """None if the node has no such unit."""
         lines = [line.removeprefix(SETTING) for line in self.list_values(SETTING.removesuffix("="))]
         return parse_settings(re.sub(r"\\(\\)|%(%)", r"\1\2", "\n".join(lines)))[0] if lines else None
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from picluster.runtime.rules.rule_file import ADDRESS, BRIDGE, GROUP, SOURCE
@@ -12,7 +12,6 @@ HERE = ("unproved-here", "here")
 AWAY = ("awaited", "leaving", "unproved-there", "given-away")
 """The states of `picluster.core.app_marks`, which is slow to import."""
 OWN_TABLE = "picluster_"
-FORMER_LINK_TABLE = "picluster_moved_"
 ADDRESS_FORMS = {"4": r"((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])\.){4}", "6": r"([0-9a-f]{4}:){7}[0-9a-f]{4}\."}
 """What an address with a full stop behind it looks like, by version. The companion, which lists them, is not trusted."""
 
@@ -72,22 +71,20 @@ def _is_owners_bridge(name: str) -> bool:
     return name.startswith("br-") and bool(re.fullmatch(r"br-(?![0-9a-f]{12}$)[A-Za-z0-9._-]+", name))
 
 
-def list_removals(commands: Iterable[str], chains: str, former_links: Collection[str]) -> Iterator[str]:
+def list_removals(commands: Iterable[str], chains: str) -> Iterator[str]:
     """Yield the commands that remove all of picluster's that `commands` do not add. `chains` is from `nft list chains`.
 
-    Chains that stay are only emptied: to remove one would drop the packets of clients that the agent has queued. A
-    container that picluster 0.7.0 has linked keeps its table while it runs; `former_links` names these containers.
+    Chains that stay are only emptied: to remove one would drop the packets of clients that the agent has queued.
     """
     additions = [command.split(None, 5) for command in commands if command.startswith(("add table ", "add chain "))]
     wanted = {" ".join(words[2:4] if words[1] == "table" else words[2:5]) for words in additions}
-    kept = {FORMER_LINK_TABLE + name for name in former_links}
     table = ""
     for line in chains.splitlines():
         # Each is added first, since it may be gone by now.
         match line.split():
             case ["table", family, name, *_]:
                 table = f"{family} {name}"
-                if name.startswith(OWN_TABLE) and name not in kept:
+                if name.startswith(OWN_TABLE):
                     yield from (f"add table {table}", f"{'flush' if table in wanted else 'delete'} table {table}")
             case ["chain", name, *_] if table in wanted and f"{table} {name}" not in wanted:
                 yield from (f"add chain {table} {name}", f"delete chain {table} {name}")

@@ -16,14 +16,12 @@ from picluster.runtime.system.layers.overlay import mount_layer
 from picluster.runtime.system.network.inside import ContainerNetwork, set_up_network
 from picluster.runtime.system.network.links import connect_or_log
 from picluster.runtime.system.network.node import allow_hairpins
-from picluster.runtime.system.programs import log_with_tag, read_command_line
+from picluster.runtime.system.programs import log_with_tag
 
 
-def run_hook(*jobs: str, name: str = "") -> int:
-    """The jobs are "layer" and "network". Without the container's `name`, Podman has to be this process's parent."""
+def run_hook(*jobs: str, name: str) -> int:
+    """The jobs are "layer" and "network"."""
     configuration = json.loads(sys.stdin.buffer.read())
-    options = () if name else read_command_line(os.getppid())
-    name = next((word.removeprefix("--name=") for word in options if word.startswith("--name=")), name)
     try:
         _create_working_directory(configuration)
     except OSError as error:  # Podman fails next, unless a mount has the directory

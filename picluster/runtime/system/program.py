@@ -7,7 +7,7 @@
     links ACTION...               applies the links between apps
     step STEP ARGUMENT...         one of `UnitStep`
 
-Units are stored, so a command keeps its name and its arguments for good. Each imports only its own module.
+During an upgrade, the units of the neighbouring release call these too. Each command imports only its own module.
 """
 
 from __future__ import annotations

@@ -17,10 +17,10 @@ from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
 from picluster.runtime.system.hook_server import serve_hook
 from picluster.runtime.system.layers.faults import note_mount_fault
-from picluster.runtime.system.layers.from_podman import take_podman_layer
 from picluster.runtime.system.layers.notices import forget_fault
 from picluster.runtime.system.layers.selection import follow_request
 from picluster.runtime.system.logs import prepare_log
+from picluster.runtime.system.migrations import take_podman_layer
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network import node, packet_rules

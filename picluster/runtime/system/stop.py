@@ -10,8 +10,8 @@ from pathlib import Path
 from picluster.core.portable.processes import capture, run
 from picluster.runtime.places import ANSWER_MARK, CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
-from picluster.runtime.system.layers.from_podman import has_podman_layer, take_podman_layer
 from picluster.runtime.system.layers.store import locate_layers, mark_unused
+from picluster.runtime.system.migrations import has_podman_layer, take_podman_layer
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
 from picluster.runtime.system.private_values import list_event_options
 from picluster.runtime.system.programs import report_failure

@@ -12,9 +12,9 @@ from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
-from picluster.provision.resources import AbsentFile, Resource, TextFile
+from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect, Service
-from picluster.services.card.places import FORMER_DROP_IN, LIBRARIES, UNIT
+from picluster.services.card.places import LIBRARIES, UNIT
 
 TRIGGER = UNIT.replace(".service", ".path")
 VERIFIER = "picluster-verify.service"
@@ -37,7 +37,7 @@ class DamagedCard:
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         excused = {f"{IMAGES}/{service}" for service in self.without_image}
-        if facts.python_change:  # the software of earlier releases cannot verify itself then, and counts as damaged
+        if facts.python_change:  # the software may be unable to verify itself then, and count as damaged
             excused.add(LIBRARIES)
         if paths := sorted(facts.damaged - excused):
             services = tuple(path.rpartition("/")[2] for path in paths if path.startswith(f"{IMAGES}/"))
@@ -63,7 +63,7 @@ def build_card_resources(context: NodeContext) -> Iterator[Resource]:
     if not context.inventory.services:
         return
     unit, trigger = (TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TRIGGER))
-    yield from (unit, trigger, AbsentFile(PART, FORMER_DROP_IN), Service(PART, TRIGGER, (trigger,)))
+    yield from (unit, trigger, Service(PART, TRIGGER, (trigger,)))
     unit, timer = (
         TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (VERIFIER, VERIFIER_TIMER)
     )

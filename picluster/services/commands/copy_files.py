@@ -181,8 +181,6 @@ def send_copy_request(
     )[node.name]
     if outcome.value and summaries:
         return summaries[-1]
-    if any("No module named" in line and "picluster" in line for line in error_lines):
-        raise PiclusterError(f"{node.name} runs an older release that cannot do this copy. Run picluster upgrade")
     reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or WAS_KILLED
     is_missing = any(summary.is_missing for summary in summaries) or says_path_is_missing(reason)
     raise (MissingPathError if is_missing else PiclusterError)(f"the copy failed on {node.name}: {reason}")

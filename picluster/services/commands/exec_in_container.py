@@ -63,14 +63,7 @@ def run(options: ExecOptions) -> int:
     podman_options = options.list_podman_options()
     service = choose_container(inventory, options.service, path)
     at_terminal = options.uses_terminal()
-    # The program of release 0.6.0 would look for containers in the runtime folder of root's login.
-    command = [
-        "env",
-        "--unset=XDG_RUNTIME_DIR",
-        *f"{PROGRAMS}.direct_exec".split(),
-        "--interactive",
-        *["--tty"] * at_terminal,
-    ]
+    command = [*f"{PROGRAMS}.direct_exec".split(), "--interactive", *["--tty"] * at_terminal]
     command += [*podman_options, service.name, *(options.command or ["sh"])]
     as_root = ["sh", "-c", AS_ROOT, "-", *command]
     if path == NODE_INVENTORY:

@@ -129,7 +129,7 @@ def _is_database_folder(source: MountSource) -> bool:
 
 def _list_earlier_sources(service: Service, source: MountSource, target: str) -> Iterator[MountSource]:
     """Yield where the container may have had the data of this VOLUME: in the same volume while its Compose file did not
-    mount it, or on the node, as apps had with picluster 0.4.0 and other containers with 0.9.0.
+    mount it, or on the node, while no volume covered the path.
 
     `target` is the VOLUME's path in the container, and `source` its present place. Nothing is yielded unless that is a
     folder inside a volume.
@@ -144,7 +144,7 @@ def _list_earlier_sources(service: Service, source: MountSource, target: str) ->
 def parse_local_data_paths(service: str, unit: str) -> list[str]:
     """Return the paths in the container whose data stays on one node, from the text of its unit.
 
-    These are the targets of `Mounts.local`. An earlier release has written the unit, by rules of its own.
+    These are the targets of `Mounts.local`. picluster 0.9.0 may have written the unit, by rules of its own.
     """
     settings = InstalledUnit(unit).settings
     sources = (mount.source for mount in (settings.mounts if settings else ()))

@@ -35,7 +35,7 @@ def _collect_fields(container: Container) -> dict[str, Plain]:
 
 
 def collect_version_settings(service: Service) -> object:
-    """Return the settings that count for the service's version, in the form of which picluster 0.5.0 took the digest.
+    """Return the settings that count for the service's version, in the form that stored digests depend on.
 
     That is a tuple of the container's non-empty settings, the ports and the devices, without the image and implied hosts and
     devices. A service without a container, or without such settings, gives an empty list.

@@ -85,7 +85,7 @@ class Executor:
         for request in self._world.agent.requests():
             if not isinstance(request, Hold):
                 self._carry_out(self._handle_request(request))
-            elif not request.alone_since_ns:  # an agent of 0.5.0 keeps no record of its leases
+            elif not request.alone_since_ns:  # no other node can have held the address
                 self._carry_out(
                     self._lifecycle.prolong_inherited_permits(self._world.now_ns(), request.until_ns, request.tasks)
                 )

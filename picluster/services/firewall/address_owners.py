@@ -166,7 +166,7 @@ def _list_container_rules(floating: FloatingAddress, services: Sequence[Service]
     origin = format_destination(floating.address, "ct original ") + (f" ip daddr != {format_set(own)}" if own else "")
     chain = "to_container"
     if len(own) < len(networks) or any(network.is_address_implied for network in networks):
-        # Podman has chosen the address of one, as it did for a lone container that picluster 0.5.0 has started.
+        # Podman has chosen the address of one, or may do so in a version that a rollback brings back.
         chain = "to_app" if any(network.podman_networks for network in networks) else "to_docker"
     key = "ct original proto-dst"
     yield from (OWNERS.rule("translated", f"{origin} {one} goto {chain}") for one in exclusive.list_selectors(key))

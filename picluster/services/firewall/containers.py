@@ -47,7 +47,7 @@ def get_proxy_address(service: Service) -> str:
 
 
 def _list_private_port_rules(services: Sequence[Service]) -> Iterator[str]:
-    """The step `reserve-ports` writes the same lines for the version that runs, so a start usually changes no rule."""
+    """The runtime writes the same lines for the version that runs, so a start usually changes no rule."""
     rules = [
         PRIVATE.rule("only", f"ip daddr {address} tcp dport {number} ip saddr != {get_proxy_address(service)} drop")
         for service in services

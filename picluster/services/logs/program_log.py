@@ -14,8 +14,6 @@ after the program's last line."""
 LINES = 8
 MANAGERS = ("systemd", "podman")
 """The programs that write to the journal of a unit besides the unit's own."""
-STARTERS = (" picluster-step", " picluster-start-")
-"""The shell scripts that started a container until 0.8.0. Each reports its own end if the container has ended first."""
 COPY_LOGS = "/run/picluster-rehearsal/logs"
 """The folder in memory for the logs of rehearsals. In the app's log, their lines would wear the card, and pass for those of
 the app."""
@@ -37,7 +35,6 @@ def extract_program_lines(journal: Sequence[str], *, only_own: bool = False, mos
             text = line.strip()  # the next line of the same message
         else:
             is_manager = head.partition(" ")[2].partition("[")[0] in MANAGERS or bool(NOISE.fullmatch(text))
-            is_manager = is_manager or (text == "Terminated" and any(name in head for name in STARTERS))
             destination = manager_lines if is_manager or text.endswith(REMOVAL) else own_lines
         if text.strip():
             destination.append("".join(letter for letter in text.rstrip() if letter.isprintable())[:300])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from picluster.errors import ProvisionError
 from picluster.provision.nodes.requests import CommandRequest, Reply, SoftwareRequest
 from picluster.services.old_addresses.record import PROGRAM
 
@@ -18,9 +17,6 @@ class ChangeOwnAddress(SoftwareRequest[tuple[str, ...]]):
         return self.words
 
     def read(self, reply: Reply) -> tuple[str, ...]:
-        if reply.problem.startswith("TypeError: recall()"):  # that of 0.7.0 takes no address
-            problem = "it runs an older release that would restore its network settings without testing them"
-            raise ProvisionError(f"{problem}. Run picluster upgrade")
         reply.check()
         return reply.lines
 

@@ -37,7 +37,7 @@ class ListedPorts:
 @frozen_dataclass
 class OldAddresses:
     addresses: tuple[str, ...] = ()
-    """The addresses with a section. One without, as picluster 0.7.0 left it, forwards all published ports for everyone."""
+    """The addresses with a section. One without forwards all published ports for everyone."""
     ports: tuple[ListedPorts, ...] = ()
 
 

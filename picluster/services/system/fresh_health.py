@@ -25,7 +25,7 @@ MARGIN_S = 5.0
 def renew_health(container: str, most_age_s: float) -> float:
     """Return the age of the container's last result, and end the pause of its checks if that is over `most_age_s`.
 
-    The age is 0 if no newer result can be had: the image has no check, or an earlier release has started the container.
+    The age is 0 if no newer result can be had, as when the image has no check.
     """
     result = Path(health_file(container))
     try:

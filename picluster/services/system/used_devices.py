@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
@@ -15,8 +14,8 @@ LOOK_S = 3.0
 UNPRIVILEGED_S = 30.0
 UNKNOWN = "/dev/(unknown)"
 """Stands for the files that may not be looked at. No node has it."""
-PRIVILEGED = re.compile(rb'[ "]--privileged[ "]')
-"""A unit has Podman's words in JSON, or up to 0.8.0 in its command line."""
+PRIVILEGED = b'"--privileged"'
+"""As the settings in a unit have it."""
 
 
 class UsedDevices:
@@ -50,7 +49,7 @@ class UsedDevices:
 
     def _is_privileged(self, service: str) -> bool:
         with suppress(FileNotFoundError):
-            return bool(PRIVILEGED.search((self._root / "etc/systemd/system" / container_unit_name(service)).read_bytes()))
+            return PRIVILEGED in (self._root / "etc/systemd/system" / container_unit_name(service)).read_bytes()
         return False
 
     def _list_open_devices(self, pid: int) -> Iterator[str]:

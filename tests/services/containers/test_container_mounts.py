@@ -161,9 +161,12 @@ def test_the_volume_itself_may_be_a_link_and_no_mount_is_left(podman, image, pla
 def test_a_disk_inside_a_mounted_folder_is_seen_and_stays_mounted(podman, places):
     podman.script.stand_in("reader", f"cat {podman.script.root}/run/picluster-mounts/app/1/disk/file")
     volume, _ = places
+    settings = podman.script.write(
+        "settings", json.dumps({"image": "id", "podman": "reader", "pinned": [f"{volume}/./media"]})
+    )
     script = f"""set -e
         mount -t tmpfs volume {volume}; mount --make-shared {volume}; mkdir -p {volume}/media/disk
         mount -t tmpfs disk {volume}/media/disk; echo film >{volume}/media/disk/file
-        {podman.script.path} start app image '' pin {volume}/./media 1 -- reader run
+        {podman.script.runtime} start app <{settings}
         cat {volume}/media/disk/file"""
     assert podman.run("sh", "-c", script) == "film\nfilm\n"

@@ -50,8 +50,8 @@ def said_in_container(script, *options, is_broken=False):
     """The container has ended by then, and so has its conmon, for which systemd waits."""
     with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman, network() as path:
         (hooks := Path(place, "hooks")).mkdir()
-        step = str(podman.script.path)
-        hook = {"path": step, "args": [step, "network-hook"], "env": ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], "timeout": 60}
+        program = podman.script.write_caller("hook", 'run_hook("network", name="app")')
+        hook = {"path": str(program), "env": ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], "timeout": 60}
         settings = {"version": "1.0.0", "hook": hook, "when": {"always": True}, "stages": ["precreate"]}
         (hooks / "names.json").write_text(json.dumps(settings))
         if is_broken:

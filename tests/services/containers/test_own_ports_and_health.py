@@ -124,7 +124,7 @@ def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privi
     text = f"{APP}check = {{ inside = ['/busybox', 'sh', '-c', '{script}'], every_s = 1, timeout_s = 60 }}"
     file = tmp_path / "health"
     settings = settings_of(unit_of(text, "id"))
-    watch = ["watch-health", file, str(settings.health_every_s), str(settings.health_timeout_s), *settings.health]
+    watch = (str(file), settings.health_every_s, settings.health_timeout_s, settings.health)
     check = [
         *load(HOME + '[addresses.web]\naddress = "192.168.1.9"\n' + text, "home.toml").services[0].check.target[:-1],
         file,
@@ -134,10 +134,10 @@ def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privi
         podman.run(
             "podman", "run", *options, "--env=WORD=hello", "--workdir=/data", "--user=1234", podman.image(), "sleep", "600"
         )
-        command = [*ONE_HIERARCHY, podman.script.path, *watch]
+        command = [*ONE_HIERARCHY, podman.script.write_caller("checks", f"watch_health(int(arguments[0]), *{watch!r})")]
         conmon = podman.run("podman", "inspect", "--format={{.State.ConmonPid}}", "app").strip()
         with subprocess.Popen(
-            command, env={**podman.environment, "MAINPID": conmon}, stdout=subprocess.PIPE, text=True, start_new_session=True
+            [*command, conmon], env=podman.environment, stdout=subprocess.PIPE, text=True, start_new_session=True
         ) as loop:
             try:
                 assert loop.stdout.readline().startswith("not healthy: cat: can't open 'well'")

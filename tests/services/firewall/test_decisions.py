@@ -44,7 +44,6 @@ def test_marks(states, commands):
     ("table", "removals"),
     [
         ("ip own", []),
-        ("ip picluster_moved_wiki", []),
         ("ip picluster_moved_notes", ["delete table ip picluster_moved_notes"]),
         ("inet picluster_a", ["delete table inet picluster_a"]),
         ("ip picluster_a", ["flush table ip picluster_a", "delete chain ip picluster_a old"]),
@@ -54,7 +53,7 @@ def test_removals(table, removals):
     commands = ["add table ip picluster_a", "add chain ip picluster_a kept { type filter hook input priority 0; }"]
     chains = f"table {table} {{\n\tchain kept {{\n\t\ttype filter;\n\t}}\n\tchain old {{\n\t}}\n}}\n"
     expected = [line for removal in removals for line in (f"add {removal.partition(' ')[2]}", removal)]
-    assert list(list_removals(commands, chains, ["wiki"])) == expected
+    assert list(list_removals(commands, chains)) == expected
 
 
 @pytest.mark.parametrize(

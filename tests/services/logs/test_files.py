@@ -82,7 +82,7 @@ def test_only_the_old_log_of_a_removed_container_is_deleted(script, file):
 
 def start(script, file):
     script.stand_in("podman")
-    assert script.run("start", "app", "1", "", "--", "podman", "run", f"--log-opt=path={file}").returncode == 0
+    assert script.run_command("start", "app", settings={"log": file}).returncode == 0
 
 
 @pytest.mark.parametrize("end", [format_entry(1, "last")[:-1], format_entry(1, "last", "stdout P"), format_entry(1, "last")])

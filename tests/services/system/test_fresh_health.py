@@ -37,9 +37,10 @@ def test_the_loop_checks_again_when_it_is_asked_whatever_its_interval(tmp_path, 
             time.sleep(0.02)
 
     bundle = script.write("abc/userdata/config.json", '{"process": {}}').parent
-    as_conmon = ("sh", "-c", 'shift; MAINPID=$$ "$@"; exit', "-b", bundle)
+    as_conmon = ("sh", "-c", 'shift; "$@"; exit', "-b", bundle)
     with subprocess.Popen(
-        [*as_conmon, script.path, "watch-health", result, "3600", "5", "true"], start_new_session=True
+        [*as_conmon, script.write_caller("checks", "watch_health(parent, arguments[0], 3600, 5, ['true'])"), result],
+        start_new_session=True,
     ) as loop:
         try:
             assert loop.wait(20) == 0

@@ -3,8 +3,6 @@
 import shutil
 from dataclasses import replace
 
-import pytest
-
 from picluster.services.containers.install import format_container_unit
 from picluster.services.system import used_devices
 from picluster.services.system.used_devices import UsedDevices
@@ -17,17 +15,12 @@ def format_unit(*, is_privileged):
     return format_container_unit(SERVICE, replace(SERVICE.container, is_privileged=is_privileged), IMAGE)
 
 
-def format_unit_of_0_8_0(*, is_privileged):
-    return f"ExecStart=podman run{' --privileged' * is_privileged} image"
-
-
-@pytest.mark.parametrize("write", [format_unit, format_unit_of_0_8_0])
-def test_open_devices_count_until_the_container_ends(tmp_path, monkeypatch, write):
+def test_open_devices_count_until_the_container_ends(tmp_path, monkeypatch):
     monkeypatch.setattr(used_devices, "LOOK_S", 0)
     for folder in ("etc/systemd/system", "dev/serial/by-id", "proc/7/fd"):
         (tmp_path / folder).mkdir(parents=True)
-    (tmp_path / "etc/systemd/system/container-home.service").write_text(write(is_privileged=True))
-    (tmp_path / "etc/systemd/system/container-wiki.service").write_text(write(is_privileged=False))
+    (tmp_path / "etc/systemd/system/container-home.service").write_text(format_unit(is_privileged=True))
+    (tmp_path / "etc/systemd/system/container-wiki.service").write_text(format_unit(is_privileged=False))
     (tmp_path / STICK[1:]).symlink_to("../../ttyUSB0")
     for number, target in enumerate(("/dev/null", "/dev/pts/0", "socket:[1]", "/config/db", "/dev/gpiomem", "/dev/ttyUSB0")):
         (tmp_path / f"proc/7/fd/{number}").symlink_to(target)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 from picluster.core.portable.processes import ProgramResult, run, try_program
+from picluster.runtime.migrations import FORMER_FORWARD_CHAIN
 from picluster.runtime.rules.rule_selection import list_removals
 from picluster.runtime.system.firewall.files import read_text, write_text
 
@@ -16,18 +17,18 @@ NEEDS_GROUPS = r"socket cgroupv2| picluster_owners arriving .* goto refuse$"
 """The second kind of rule would refuse the clients of an app whose sockets are not recognised."""
 
 
-def replace_rules(commands: Sequence[str], former_links: Collection[str]) -> None:
+def replace_rules(commands: Sequence[str]) -> None:
     """Make these commands the whole content of the tables whose names begin with `picluster_`. Raises OSError."""
     try:
-        _commit(commands, former_links)
+        _commit(commands)
     except OSError as error:
         # A kernel that cannot match control groups loses only the rules that need them.
-        _commit([command for command in commands if not re.search(NEEDS_GROUPS, command)], former_links)
+        _commit([command for command in commands if not re.search(NEEDS_GROUPS, command)])
         print(error, file=sys.stderr)
 
 
-def _commit(commands: Sequence[str], former_links: Collection[str]) -> None:
-    removals = list_removals(commands, try_program("nft", "list", "chains").output, former_links)
+def _commit(commands: Sequence[str]) -> None:
+    removals = list_removals(commands, try_program("nft", "list", "chains").output)
     run("nft", "-f", "/dev/stdin", text="\n".join((*removals, *commands)) + "\n")
 
 
@@ -45,8 +46,8 @@ def pass_forward_filters(earlier: Sequence[str], wanted: Sequence[str]) -> None:
                 _run_iptables("-D", "FORWARD", direction, interface, "-j", "ACCEPT")
         for interface in wanted:
             _place_behind_jump(direction, interface, "-j", "ACCEPT")
-        for interface in (*earlier, *wanted):  # picluster 0.8.0 and earlier have put these above the owner's rules
-            _run_iptables("-D", "DOCKER-USER", direction, interface, "-j", "ACCEPT")
+        for interface in (*earlier, *wanted):
+            _run_iptables("-D", FORMER_FORWARD_CHAIN, direction, interface, "-j", "ACCEPT")
 
 
 def _place_behind_jump(*rule: str) -> None:

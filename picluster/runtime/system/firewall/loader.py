@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 from picluster.runtime.rules.rule_file import NODE_ADDRESSES, RULES
 from picluster.runtime.rules.rule_selection import Circumstances, have_settings_changed, list_settings, select_commands
@@ -89,17 +89,7 @@ def _apply(loaded: list[str], wanted: list[str], *, is_forced: bool) -> None:
     # Most loads start no program, and need not wait for this import.
     from picluster.runtime.system.firewall.kernel_rules import pass_forward_filters, replace_rules, reserve_ports  # noqa: PLC0415
 
-    replace_rules(wanted, _list_former_links())
+    replace_rules(wanted)
     if is_forced or have_settings_changed(loaded, wanted):
         pass_forward_filters(list_settings(loaded, "forward"), list_settings(wanted, "forward"))
         reserve_ports(list_settings(wanted, "reserve"), f"{STATE}/reserved")
-
-
-def _list_former_links() -> list[str]:
-    """Return the containers that picluster 0.7.0 has linked. It has left their note empty."""
-    names = []
-    for name in list_folder(LINKS_STATE):
-        with suppress(FileNotFoundError):
-            if name.endswith(SOURCE_SUFFIX) and not os.path.getsize(f"{LINKS_STATE}/{name}"):
-                names.append(name.removesuffix(SOURCE_SUFFIX))
-    return names

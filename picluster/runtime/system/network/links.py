@@ -138,7 +138,7 @@ def update_links() -> int:
 
 def _list_containers() -> dict[str, int]:
     """Return a process of each container. One that is starting has only its name server yet. One in the node's network has
-    none, and that of one which picluster 0.5.0 has started has no file."""
+    none."""
     processes = {}
     for file in Path(LINKS_STATE).glob("*.pid"):
         if (pid := read_text(str(file)).strip()) and _is_name_server(f"{LINKS_STATE}/{file.stem}", pid):

@@ -36,16 +36,15 @@ IPS_SRC_NAT = 0x10
 IPS_NAT_MASK = 0x30
 
 
-def await_port(port: int | str) -> int:
+def await_port(port: int) -> None:
     """Wait while another program has the port at all addresses. The `up` that brings a container with a port of the reverse
     proxy also makes the proxy leave that port, but a little later."""
     for turn in range(PORT_WAIT_S):
-        if f" 00000000:{int(port):04X} 00000000:0000 0A " not in read_text("/proc/net/tcp"):
+        if f" 00000000:{port:04X} 00000000:0000 0A " not in read_text("/proc/net/tcp"):
             break
         if turn == 0:
             say(f"waiting for port {port}, which another program has at all addresses")
         time.sleep(1)
-    return 0
 
 
 def add_gateway_address(published: Sequence[Ports]) -> None:

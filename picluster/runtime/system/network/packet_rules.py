@@ -5,12 +5,9 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from picluster.core.portable.processes import run_interactively
 from picluster.runtime.rules.ports import format_private_port_rules
 from picluster.runtime.system.firewall.loader import STATE, load_rules
 from picluster.runtime.system.notes import read_text, remove_file, write_text
-
-FIREWALL = "/usr/local/libexec/picluster-firewall"
 
 
 def is_in_node_network() -> bool:
@@ -26,12 +23,7 @@ def prepare_firewall() -> int:
     return 0
 
 
-def restore_firewall() -> int:
-    """Only units of picluster 0.7.0 and earlier call this."""
-    return run_interactively([FIREWALL, "restore"]) if is_in_node_network() else 0
-
-
-def reserve_ports(service: str, proxy_address: str, *endpoints: str) -> int:
+def reserve_ports(service: str, proxy_address: str, *endpoints: str) -> None:
     """Leave these ports to the reverse proxy's address and to this node, until the container is removed.
 
     Usually the inventory's rules say the same, but not while an update or a rollback runs another version.
@@ -40,7 +32,6 @@ def reserve_ports(service: str, proxy_address: str, *endpoints: str) -> int:
         rules = format_private_port_rules(os.environ.get("INVOCATION_ID", ""), proxy_address, endpoints)
         write_text(f"{STATE}/ports.{service}", rules)
         load_rules()
-    return 0
 
 
 def release_rules(name: str) -> None:

@@ -1,8 +1,8 @@
 """Prints the lines of some services on this node in the order of time, from their log files and from the journal.
 
 The files have the format of Podman's driver `k8s-file`: `2026-01-31T09:00:00.123456789+00:00 stdout F text`. `P` in place of
-`F` marks a piece of a line. The journal has why a container does not start, and all lines of other services and of units
-that picluster 0.5.0 has written. The output has journalctl's format `short-unix`: `1769850000.123456 name: text`.
+`F` marks a piece of a line. The journal has why a container does not start, and all lines of other services.
+The output has journalctl's format `short-unix`: `1769850000.123456 name: text`.
 """
 
 from __future__ import annotations

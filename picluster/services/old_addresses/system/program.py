@@ -8,7 +8,6 @@ drop            give the old address up, since the agents hold it now
 recall [OLD]    fail unless this Pi can get the old address back
 share [OLD]     answer at the old address again
 return [OLD]    make that the main address, on trial. The new one stays too, until the next boot
-restore         `return` and `keep` at once, for controllers of 0.7.0
 announce OLD    tell the neighbours that the old address is here
 
 Each step changes the addresses in the present settings. A record is used only while nobody has edited what it has led to.
@@ -276,11 +275,6 @@ def share(old: str = "") -> None:
         _set_addresses(change, change.new, change.old, is_lasting=True)
 
 
-def restore() -> None:
-    begin_return()
-    keep()
-
-
 def announce(old: str) -> None:
     with closing(Neighbours()) as neighbours:
         for address in (address for address in _list_addresses() if address["local"] == old):
@@ -290,7 +284,7 @@ def announce(old: str) -> None:
 ACTIONS: dict[str, Callable[..., None]] = {
     "try": begin_trial,
     "return": begin_return,
-    **{action.__name__: action for action in (check, keep, undo, drop, recall, share, restore, announce)},
+    **{action.__name__: action for action in (check, keep, undo, drop, recall, share, announce)},
 }
 
 

@@ -1,4 +1,11 @@
-"""Takes over the files of an app's container that picluster 0.7.0 or earlier has started. Podman's own layer has them."""
+"""Takes over the files of an app's container that picluster 0.7.0 or earlier has started. Podman's own layer has them.
+
+They become `NAME/current` in `SET_ASIDE`, from where the container's start moves them into its volume. 0.7.0 may also have
+left these there:
+
+    NAME/NUMBER_DATE/    a layer that it has set aside
+    NAME/has-data        it has found data in the layer of the present container
+"""
 
 from __future__ import annotations
 
@@ -20,12 +27,12 @@ from picluster.runtime.system.notes import complain, read_text, remove_file
 LAYER_DETAILS = "{{.Image}} {{.GraphDriver.Data.UpperDir}}"
 
 
-def is_app(name: str) -> bool:
+def _is_app(name: str) -> bool:
     return os.path.exists(f"/etc/systemd/system/container-{name}.service.d/picluster.updates.conf")
 
 
 def has_podman_layer(name: str) -> bool:
-    if os.path.exists(f"{SET_ASIDE}/{name}/{MANAGED}") or not is_app(name):
+    if os.path.exists(f"{SET_ASIDE}/{name}/{MANAGED}") or not _is_app(name):
         return False
     lists = Path(STORE, "storage/overlay-containers").glob("*containers.json")
     return any(f'"names":["{name}"]' in read_text(str(file)) for file in lists)
