@@ -26,7 +26,9 @@ RETIRED_UNITS = (
 )
 """The scan of layers and the packet rules of old addresses, as 0.7.0 had them."""
 OLD_ADDRESS_SCRIPT = "/usr/local/libexec/picluster-old-addresses"
-RETIRED_FILES = (OLD_ADDRESS_SCRIPT, "/var/lib/picluster/old-addresses")
+CARD_DROP_IN = f"{UNITS}/container-.service.d/picluster.card.conf"
+"""Until 0.8.0, this made room after the stop of any container."""
+RETIRED_FILES = (OLD_ADDRESS_SCRIPT, "/var/lib/picluster/old-addresses", CARD_DROP_IN)
 LEFTOVERS = FactsQuery(secrets=(*(f"{UNITS}/{name}" for name in RETIRED_UNITS), *RETIRED_FILES))
 
 
@@ -68,7 +70,7 @@ def plan_removal_of_leftovers(facts: Facts) -> Iterator[Change]:
     """`facts` answer `LEFTOVERS`. The node's services have to be stopped."""
     for path in (path for path in LEFTOVERS.secrets if path in facts.files):
         steps: list[Step] = []
-        if path.startswith(UNITS):
+        if path not in RETIRED_FILES:
             steps.append(ChangeUnit(path.removeprefix(f"{UNITS}/"), enabled=False, state="stopped"))
         if path == OLD_ADDRESS_SCRIPT:
             steps.append(Run("sh", "-c", "nft delete table ip picluster_old || true"))

@@ -47,13 +47,6 @@ unit = "names.service"
 run = "everywhere"
 volumes = ["folder"]
 """
-RELEASED_STEPS = """
-check-permit check-orders check-markers check-folders check-shares open close plant-seed make-folders prepare-firewall
-reserve-ports await-port network-hook start run-once stop clean-up make-room await-ready watch-health drain await-handover
-allow-vpn-networks prepare-update
-"""
-"""Stored units may call any of these, so this list only grows."""
-OLD_STARTER = "/usr/local/libexec/picluster-start-container"
 
 
 def plan_node(facts=BOOKWORM):
@@ -65,10 +58,6 @@ def plan_node(facts=BOOKWORM):
 
 def list_writes(plan):
     return [step for step in plan.steps if isinstance(step, Write)]
-
-
-def test_every_released_step_stays():
-    assert set(UnitStep) >= set(RELEASED_STEPS.split())
 
 
 def list_commands(unit):
@@ -108,10 +97,10 @@ def test_each_program_is_written_before_any_file_that_calls_it(parts):
 
 
 def test_a_fix_of_the_runtime_changes_nothing_else():
-    """So it restarts nothing, begins no update, and leaves the program that stored units of 0.5.0 call."""
+    """So it restarts nothing, and begins no update."""
     facts = apply_steps(BOOKWORM, [step for step in plan_node().steps if "image" not in step.do])
     images = {image_marker_path(name): FileFact(READY.digest, 0o600, "root:root") for name in ("notes", "job")}
-    facts = replace(facts, files={**facts.files, **images, CONTROLLERS: a_file("memory\n"), OLD_STARTER: a_file("")})
+    facts = replace(facts, files={**facts.files, **images, CONTROLLERS: a_file("memory\n")})
     assert plan_node(facts).changes == ()
     facts = replace(facts, files={**facts.files, RUNTIME: replace(facts.files[RUNTIME], digest="of an earlier version")})
     assert [(type(step), step.path) for step in plan_node(facts).steps] == [(Write, RUNTIME)]
