@@ -8,7 +8,7 @@ import pytest
 
 import picluster
 from picluster.controller.plan.node_planner import build_node_plan
-from picluster.core.unit_steps import HEALTH_LOOP, RUNTIME, SCRIPT, UnitStep
+from picluster.core.unit_steps import HEALTH_LOOP, RUNTIME, SCRIPT
 from picluster.inventory import load
 from picluster.provision.facts import FileFact
 from picluster.provision.node_context import CONTROLLERS
