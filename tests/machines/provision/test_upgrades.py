@@ -155,8 +155,9 @@ def restore_after_a_refusal(stage, places):
     """The version that was taken back wrote the backup. The refusal changes nothing, and its advice is followed."""
     refusal = stage.picluster("restore", "notes", "--yes", code=2, most_s=COMMAND_S).screen
     until_served(stage, "1kept", places)
-    [advice] = re.findall(r"picluster (restore \S+ --id \w+ --any-version)", refusal)
-    run(stage, *advice.split(), "--yes")
+    advice = re.search(r"picluster (restore \S+ --id \w+ --any-version)", " ".join(refusal.split()))
+    assert advice, refusal
+    run(stage, *advice[1].split(), "--yes")
 
 
 @fresh(3, powered=False, most_s=600.0)
