@@ -28,6 +28,8 @@ SSH = f"ssh -i {KEY} -o IdentitiesOnly=yes -o BatchMode=yes -o ConnectTimeout={A
 SERVER_KEYS = f"{CACHE}/known_hosts"
 """The file with the host keys that a node has accepted by itself. `up` would take them out of its own file."""
 
+GO_FRAME = re.compile(r"^\S+\n\t\S+\.(?:go|s):\d+$", re.MULTILINE)
+"""restic follows some errors with a stack trace, which would push the cause out of the last lines."""
 ERRORS = (
     (
         r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied|Access Key Id|request signature",
@@ -43,7 +45,7 @@ ERRORS = (
         "Run picluster backup to create the first one",
     ),
     (
-        "config or key .* is damaged",
+        "config or key .* is damaged|config file has zero size",
         BackupError,
         "the key of the repository at {place} is damaged, so nothing in it can be read",
         "Move its directory aside, then run picluster backup --new-repository",
@@ -150,7 +152,7 @@ def build_forget_arguments(backup: Backup, extra_count: int = 0) -> tuple[str, .
 def _parse_error_lines(error_output: str) -> list[str]:
     """Return restic's standard error as lines of plain text. Since restic 0.17 some of it is JSON."""
     lines = []
-    for line in error_output.splitlines():
+    for line in GO_FRAME.sub("", error_output).splitlines():
         try:
             message = json.loads(line)
             error = message.get("error") or message

@@ -1,5 +1,8 @@
 """Where restic finds a repository, and what its errors mean."""
 
+import os
+import subprocess
+
 import pytest
 
 from picluster.backup.repository import build_forget_arguments, build_repository, explain_restic_error
@@ -75,3 +78,19 @@ def test_versions_are_bounded():
 def test_a_wrong_key_for_s3_is_no_missing_repository():
     said = "Fatal: unable to open config file: Stat: The Access Key Id you provided does not exist in our records."
     assert "nas rejected the login" in str(explain_restic_error(said, "nas"))
+
+
+@pytest.mark.needs("restic")
+def test_a_repository_whose_configuration_was_emptied_is_named_as_damaged(tmp_path):
+    restic = ["restic", "--no-cache", "--repo", str(tmp_path)]
+    environment = {**os.environ, "RESTIC_PASSWORD": "example"}
+    subprocess.run([*restic, "init"], env=environment, check=True, capture_output=True)
+    (tmp_path / "config").unlink()
+    (tmp_path / "config").touch()
+    said = subprocess.run([*restic, "snapshots"], env=environment, check=False, capture_output=True, text=True).stderr
+    assert "--new-repository" in str(explain_restic_error(said, "pi3"))
+
+
+def test_a_stack_trace_does_not_hide_an_unknown_error():
+    said = "it went wrong\n" + "main.open\n\tcmd/global.go:760\n" * 3 + "runtime.goexit\n\truntime/asm_amd64.s:1594\n"
+    assert str(explain_restic_error(said, "pi3")) == "restic failed at pi3: it went wrong"
