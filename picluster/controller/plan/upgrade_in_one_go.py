@@ -60,8 +60,7 @@ class AwaitUnitsStopped(CommandRequest[None]):
 
     def command(self) -> str:
         running = f"systemctl list-units --no-legend --state=active,activating,deactivating -- {' '.join(self.units)}"
-        loop = f"while {running} | grep -q .; do sleep 0.5; done"
-        return f"timeout {self.patience_s} sh -c {shlex.quote(loop)} || true"
+        return f"for _ in $(seq {2 * self.patience_s}); do {running} | grep -q . || break; sleep 0.5; done"
 
 
 class KeepLayer(CommandRequest[None]):
