@@ -186,6 +186,7 @@ def test_an_upgrade_in_one_go_from_0_5_0_goes_on_after_a_power_cut(stage):
     def interrupt(_places):
         for command in (("up", "--yes"), ("stop", "notes"), ("backup",)):
             assert "picluster upgrade" in " ".join(stage.picluster(*command, code=2).text.split())
+        stage.pi("pi3").run("sync")  # that release leaves a new backup in the page cache
         stage.world.cut("pi3")
         assert "needs all Pis" in " ".join(stage.picluster("upgrade", "--yes", code=2, most_s=COMMAND_S).text.split())
         stage.world.boot_all()
