@@ -271,6 +271,14 @@ def test_one_module_imports_from_memory() -> None:
     assert list_modules_with(r"def (find_spec|exec_module)\(") == {"provision/software/standalone_loader.py"}
 
 
+def test_only_migrations_and_the_upgrade_know_old_releases() -> None:
+    names = list_modules_with(r"(?<![\d.])0\.[1-8]\.0(?!\.?\d)")
+    assert {name for name in names if not name.endswith("/migrations.py")} <= {
+        "controller/plan/local_layers.py",
+        "controller/plan/upgrade_in_one_go.py",
+    }
+
+
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Imports inside functions count too."""
     modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}
