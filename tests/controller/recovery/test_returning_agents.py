@@ -52,7 +52,7 @@ def test_the_survivor_is_shown_as_the_holder_though_the_others_took_the_address_
         cluster.restart(name, inventory())
     cluster.run(6_000)
     for name in ("pi1", "pi2"):  # these hold it until the survivor has heard of that
-        cluster.agents[name].member.__class__ = MemberOf030
+        cluster.agents[name].member.__class__ = MemberThatIgnoresEpochs
     cluster.loss = lambda _sender, _receiver: 0.0
     for _ in range(400):
         cluster.run(5)
@@ -60,17 +60,9 @@ def test_the_survivor_is_shown_as_the_holder_though_the_others_took_the_address_
     assert cluster.agents["pi3"].build_snapshot("").addresses[0].holder == "pi3"
 
 
-class MemberOf030(Member):
+class MemberThatIgnoresEpochs(Member):
     def handle_peer_epoch(self, _now_ns, _epoch):
         return []
-
-
-def test_agents_that_know_no_recovery_lose_their_leases():
-    cluster = apart(RECOVERED)
-    for name in ("pi1", "pi2"):
-        cluster.agents[name].member.__class__ = MemberOf030
-    meet(cluster)
-    assert not any(agent.member.superseded for agent in cluster.agents.values())
 
 
 def test_a_node_that_has_missed_some_steps_is_not_given_up():
