@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.cli.command_line import parse_line
-from picluster.controller.commands.node import build_node_settings, warn_of_ignored_settings
+from picluster.controller.cluster.commands.node_add import build_node_settings, warn_of_ignored_settings
 from picluster.core.system.files import create_file
 from picluster.failover.wire import Keyring
 from picluster.inventory import load

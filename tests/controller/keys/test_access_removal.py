@@ -11,9 +11,8 @@ from picluster.agent.install.agent import INVENTORY
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import PASSWORD
 from picluster.cli.main import main
-from picluster.controller.cluster.commands import access_removal
+from picluster.controller.cluster.commands import access_removal, node_remove
 from picluster.controller.cluster.retirement import COPIES, plan_retirement, plan_secret_deletion
-from picluster.controller.commands import node as node_verb
 from picluster.controller.edits import guard
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.outdated_copies import AppliedSettings, IfOutdated
@@ -282,9 +281,9 @@ def test_a_removed_pi_has_no_secret_and_its_backups_still_open(tmp_path, has_pas
 @pytest.mark.parametrize(("yes", "answer", "rotates"), [(False, True, True), (False, False, False), (True, True, False)])
 def test_a_new_key_is_offered_for_a_pi_that_was_not_reached(monkeypatch, capsys, yes, answer, rotates):
     rotations = []
-    monkeypatch.setattr(node_verb, "ask_yes_or_no", lambda _question: answer)
-    monkeypatch.setattr(node_verb, "rotate_cluster_key", lambda path, **_: rotations.append(path) or True)
-    assert node_verb.offer_key_rotation("home.toml", SimpleNamespace(node="pi3", yes=yes, wheels=None), may_ask=True)
+    monkeypatch.setattr(node_remove, "ask_yes_or_no", lambda _question: answer)
+    monkeypatch.setattr(node_remove, "rotate_cluster_key", lambda path, **_: rotations.append(path) or True)
+    assert node_remove.offer_key_rotation("home.toml", SimpleNamespace(node="pi3", yes=yes, wheels=None), may_ask=True)
     assert (bool(rotations), "picluster key rotate" in capsys.readouterr().err) == (rotates, not rotates)
 
 
