@@ -25,7 +25,15 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Cause, DataReport, DataReports, Heartbeat, Held, Services
-from picluster.core.model.services import Rehearsal, RunMode, Service, ServiceOrder, ServiceReport, ServiceState
+from picluster.core.model.services import (
+    Rehearsal,
+    RunMode,
+    Service,
+    ServiceOrder,
+    ServiceReport,
+    ServiceState,
+    pick_last_exit,
+)
 from picluster.core.model.snapshot import (
     ClusterSnapshot,
     EventView,
@@ -331,8 +339,9 @@ class _SnapshotBuilder:
         reports_by_node = self._reports_by_service[service.name]
         comparable_reports = {name: report for name, report in reports_by_node.items() if self._could_run(name, service)}
         newest = max(comparable_reports.values(), key=lambda report: report.version, default=None)
+        data_reports = self._data_by_service[service.name]
         reports = [
-            _build_service_node_view(name, report, newest if name in comparable_reports else None)
+            _build_service_node_view(name, report, newest if name in comparable_reports else None, data_reports.get(name))
             for name, report in reports_by_node.items()
             if self._is_live(self.peer_reports[name])
         ]
@@ -353,15 +362,17 @@ class _SnapshotBuilder:
             order_stored_on=self._list_nodes_storing(orders.get_latest_order(service.name)),
             absence=absence,
             stopped_for=owner,
+            memory_mb=max((report.memory_mb for report in reports if report.memory_mb), default=None),
+            cpu_percent=max((report.cpu_percent for report in reports if report.cpu_percent is not None), default=None),
+            restarts=sum(report.restarts for report in reports),
+            last_exit=pick_last_exit(report.last_exit for report in reports),
         )
         runs_on = view.runs_on
-        data_reports = self._data_by_service[service.name]
-        used_mb = (report.memory_mb for node, report in data_reports.items() if node in runs_on)
         data = build_data_view(self.inventory, service, data_reports, runs_on, self.absent)
         link = self._build_url(service, runs_on)
         written_mb = (report.written_mb_a_day or 0 for node, report in data_reports.items() if node in runs_on)
         data = data and replace(data, written_mb_a_day=max(written_mb, default=0) or None)
-        view = replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
+        view = replace(view, data=data, link=link)
         return self._add_rehearsals(view, service, reports_by_node) if service.is_rehearsed or service.app else view
 
     def _find_absence(self, service: Service) -> AppMark | None:
@@ -523,14 +534,23 @@ def _age_backups(report: DataReport, elapsed_s: int) -> DataReport:
     return replace(report, backup_age_s=backup_s, failure_age_s=failure_s)
 
 
-def _build_service_node_view(node: str, report: ServiceReport, newest: ServiceReport | None) -> ServiceNodeView:
+def _build_service_node_view(
+    node: str, report: ServiceReport, newest: ServiceReport | None, data: DataReport | None
+) -> ServiceNodeView:
     """Return the view of a service on one node, marked as outdated if `newest` has a later version.
 
     A node cannot know by itself that it has missed an update while it was off.
     """
     if newest is not None and 0 < report.version < newest.version and report.digest != newest.digest:
         report = report.with_state(report.state, Reason(Code.OUTDATED), *report.reasons)
-    return ServiceNodeView(node, report.state, report.for_s, report.note, report.passed_s, report.reasons, report.ports)
+    usage = data if report.state not in (ServiceState.STOPPED, ServiceState.MISSING) else None
+    return ServiceNodeView(
+        *(node, report.state, report.for_s, report.note, report.passed_s, report.reasons, report.ports),
+        restarts=report.restarts,
+        last_exit=report.last_exit and replace(report.last_exit, service=report.service, node=node),
+        cpu_percent=usage.cpu_percent if usage else None,
+        memory_mb=usage.memory_mb if usage else None,
+    )
 
 
 def _is_unhealthy(report: ServiceReport) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from picluster.core.model.services import pick_last_exit
 from picluster.core.model.snapshot import BackupState, DataView, ServiceView
 
 WORST_FIRST = (
@@ -19,11 +20,15 @@ WORST_FIRST = (
 
 def merge_app_parts(decisive: ServiceView, parts: Sequence[ServiceView]) -> ServiceView:
     """Merge an app's services into one view, with the state of the `decisive` part, the worst state of their data, and the
-    memory and sites of all."""
+    usage, restarts and sites of all."""
+    cpu_percents = [part.cpu_percent for part in parts if part.cpu_percent is not None]
     return replace(
         decisive,
         data=_merge_data_views([part.data for part in parts if part.data]),
         memory_mb=sum(part.memory_mb or 0 for part in parts) or None,
+        cpu_percent=round(sum(cpu_percents), 1) if cpu_percents else None,
+        restarts=sum(part.restarts for part in parts),
+        last_exit=pick_last_exit(part.last_exit for part in parts),
         sites=tuple(site for part in parts for site in part.sites),
         down_sites=tuple(site for part in parts for site in part.down_sites),
         link=next((part.link for part in sorted(parts, key=lambda part: not part.sites) if part.link), ""),

@@ -210,6 +210,8 @@ class DataReport:
     """What the service uses on the sender."""
     written_mb_a_day: int | None = None
     """How much is written to the service's volumes on the sender's card."""
+    cpu_percent: float | None = None
+    """The service's use of the sender's processor in the last seconds. 100 is one core."""
 
 
 @frozen_dataclass

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from dataclasses import field
 
 from picluster.core.app_marks import AppMark
@@ -15,6 +16,8 @@ from picluster.core.stop_owners import StopOwner
 MOST_PROBED_PORTS = 3
 STOP_S = 20
 WATCH_S = 15
+RECENT_CRASH_S = 600
+"""How long a crash is a warning, although the service runs again."""
 
 
 class RunMode(enum.Enum):
@@ -250,6 +253,33 @@ class ServiceState(enum.Enum):
 
 
 @frozen_dataclass
+class Exit:
+    """The end of a run that picluster has not ordered. It has no log lines, since reports are not encrypted."""
+
+    code: int | None = None
+    """The container's exit code; None for a unit that is no container."""
+    signal: int | None = None
+    """The signal that the code stands for. As with Docker, a program may also have chosen that code itself."""
+    is_out_of_memory: bool = False
+    is_crash: bool = True
+    """False if the container has done its work, or has only waited for another one to start."""
+    ago_s: int = 0
+    at_s: float = 0.0
+    """The Unix time by its node's clock. It identifies the exit, and its place in the log."""
+    service: str = ""
+    node: str = ""
+
+    @property
+    def is_recent_crash(self) -> bool:
+        return self.is_crash and self.ago_s < RECENT_CRASH_S
+
+
+def pick_last_exit(exits: Iterable[Exit | None]) -> Exit | None:
+    """Return the latest of the exits. A recent crash comes before any other."""
+    return min(filter(None, exits), key=lambda ending: (not ending.is_recent_crash, ending.ago_s), default=None)
+
+
+@frozen_dataclass
 class ServiceReport(ReportWithNote):
     """One service on one node."""
 
@@ -270,6 +300,9 @@ class ServiceReport(ReportWithNote):
     """Equal on nodes that have the same version. It must tell nothing of a secret."""
     ports: tuple[int, ...] | None = None
     """The `Service.probed_ports` of that version, if known. After an undo or a rollback, the inventory may have others."""
+    restarts: int = 0
+    """How often it was started again after it had ended by itself."""
+    last_exit: Exit | None = None
 
     def with_state(self, state: ServiceState, *reasons: Reason | None) -> ServiceReport:
         """Return a copy of the report with this state and these reasons in place of the old ones."""

@@ -19,7 +19,7 @@ from picluster.core.majority import GATEWAY, electorate_of, is_majority
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import OnlyCopy
-from picluster.core.model.services import OrderStorage, Rehearsal, RunMode, ServiceState
+from picluster.core.model.services import Exit, OrderStorage, Rehearsal, RunMode, ServiceState
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import PartFailure, Vitals
 from picluster.core.stop_owners import StopOwner
@@ -209,6 +209,11 @@ class ServiceNodeView(ReportWithNote):
     reasons: tuple[Reason, ...] = ()
     ports: tuple[int, ...] | None = None
     """As in `ServiceReport`."""
+    restarts: int = 0
+    last_exit: Exit | None = None
+    cpu_percent: float | None = None
+    """100 is one core. None: it does not run there, or the node does not report it."""
+    memory_mb: int | None = None
 
     def __str__(self) -> str:
         """Describe the state for people, such as `failed on pi1: …` or `pi2 has no /dev/ttyUSB0`."""
@@ -294,6 +299,11 @@ class ServiceView:
     """Those of its `sites` that have no working backend (`picluster.core.conditions.sites`)."""
     stopped_for: StopOwner | None = None
     """The command that keeps it stopped for its own work."""
+    cpu_percent: float | None = None
+    """The most that it uses on one node. 100 is one core."""
+    restarts: int = 0
+    """Those on all live nodes together."""
+    last_exit: Exit | None = None
 
     @property
     def app_name(self) -> str:
@@ -303,6 +313,11 @@ class ServiceView:
     def report_of(self, node: str) -> ServiceNodeView | None:
         """Return this node's report on the service, or None if it has sent none."""
         return next((report for report in self.nodes if report.node == node), None)
+
+    @property
+    def recent_crash(self) -> Exit | None:
+        """Its last exit, while that is a warning."""
+        return self.last_exit if self.last_exit and self.last_exit.is_recent_crash and not self.stopped else None
 
     @property
     def running_reasons(self) -> tuple[Reason, ...]:
