@@ -1,6 +1,7 @@
 """Show the logs of an app, a service or the agents.
 
     picluster logs immich       show the log of an app or service, from all nodes on which it has run
+    picluster logs immich -p    show the last lines before it crashed
     picluster logs              show the logs of the agents of all nodes
     picluster logs pi2 -f       follow the log of the agent on pi2
 
@@ -16,13 +17,17 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.agent.commands.agent_access import RUN_DIR, read_local_status
 from picluster.agent.commands.node_inventory import NODE_INVENTORY, is_on_node
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message
 from picluster.core.console.log_lines import clean_log_line
-from picluster.core.console.options import Completion, word, words
+from picluster.core.console.options import Completion, flag, word, words
 from picluster.core.console.time_arguments import LogOptions
-from picluster.core.model.inventory import Inventory, Role
+from picluster.core.model.inventory import Inventory, Node, Role
+from picluster.core.model.services import Exit, pick_last_exit
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.texts.exits import describe_last_exit
 from picluster.errors import ControlError, PiclusterError
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import InventoryOption
@@ -43,7 +48,11 @@ from picluster.services.orders.control import list_service_nodes
 CONTROLLER_HINT = "run this on the computer with the inventory"
 
 
-class LogsOptions(InventoryOption, LogOptions):
+class AppLogOptions(LogOptions):
+    previous: bool = flag("-p", "--previous", help="show the lines before the last exit, from that container alone")
+
+
+class LogsOptions(InventoryOption, AppLogOptions):
     names: tuple[str, ...] = words(
         "NAME",
         completes=Completion.NODES,
@@ -51,7 +60,7 @@ class LogsOptions(InventoryOption, LogOptions):
     )
 
 
-class ServiceLogsOptions(InventoryOption, LogOptions):
+class ServiceLogsOptions(InventoryOption, AppLogOptions):
     name: str = word(
         "NAME", completes=Completion.SERVICES, if_missing="which service?", help="the app or service to show logs for"
     )
@@ -83,6 +92,8 @@ def run(options: LogsOptions) -> int:
     name = options.names[0] if len(options.names) == 1 else ""
     if name and inventory.node(name) is None and services_named(inventory, name):
         return show_service_logs(path, inventory, name, options)
+    if options.previous:
+        raise PiclusterError("--previous needs the name of one app or service. To list them: picluster ps")
     if path != NODE_INVENTORY:
         return show_agent_logs(path, inventory, options.names, options)
     if set(options.names) - {platform.node()}:
@@ -98,13 +109,19 @@ def run_service_logs(options: ServiceLogsOptions) -> int:
     return show_service_logs(path, inventory, options.name, options)
 
 
-def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, selection: LogOptions) -> int:
+def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, selection: AppLogOptions) -> int:
     """Print the log of an app or service from all nodes, and return the exit code.
 
     If the inventory is a node's own copy, only that node's lines are printed. Raises PiclusterError for an unknown name.
     """
     services = require_services(inventory, name, inventory_path)
     query = _build_query([service.unit for service in services], selection)
+    if selection.previous and selection.follow:
+        raise PiclusterError("--previous shows lines from the past, so it cannot be combined with --follow")
+    if inventory_path == NODE_INVENTORY and selection.previous:
+        ending, query = select_last_exit(read_local_status(RUN_DIR).cluster, query, name)
+        if ending.node != platform.node():
+            raise PiclusterError(f"those lines are on {ending.node}. Log in there, or {CONTROLLER_HINT}")
     if inventory_path == NODE_INVENTORY:
         return _print_local_logs(query)
     apps = apps_of(inventory)
@@ -113,7 +130,23 @@ def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, sel
             show_message(f"{service.name} has no logs because its Compose file sets the logging driver to none")
     watcher = MergingWatcher(inventory.nodes)
     with open_session(inventory_path, inventory, watcher) as session:
-        return print_merged_logs(Cluster(session.pool, inventory), watcher, query, name)
+        cluster = Cluster(session.pool, inventory)
+        if not selection.previous:
+            return print_merged_logs(cluster, watcher, query, name)
+        ending, query = select_last_exit(cluster.fetch_snapshot(), query, name)
+        nodes = [node for node in inventory.nodes if node.name == ending.node]
+        return combine_exit_codes(_stream_logs(cluster, watcher, query, nodes).values())
+
+
+def select_last_exit(snapshot: ClusterSnapshot, query: Query, name: str) -> tuple[Exit, Query]:
+    """Announce and return the last exit among the query's units, with the query for the lines before it. Raises
+    PiclusterError if there is none."""
+    views = {view.name: view for view in snapshot.services if view.unit in query.units}
+    if (ending := pick_last_exit(view.last_exit for view in views.values())) is None:
+        raise PiclusterError(f"no Pi reports that {name} has exited. To see its whole log: picluster logs {name}")
+    view = views[ending.service]
+    show_message(f"{view.name} {describe_last_exit(ending, view.restarts)}")
+    return ending, query._replace(units=[view.unit], until_s=ending.at_s, with_timers=False)
 
 
 def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, name: str) -> int:
@@ -129,11 +162,17 @@ def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, n
         if node.name in silent:
             advice = f"If it is on, log in to it and run: picluster logs {name}"
             show_message(f"{node.name} is not responding, so its logs are missing. {advice}")
+    codes = _stream_logs(cluster, watcher, query, nodes)
+    return combine_exit_codes(code for name, code in codes.items() if name in (holders or codes))
+
+
+def _stream_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, nodes: Sequence[Node]) -> dict[str, int | None]:
+    """Print the lines of these nodes, and return the exit code of each."""
     watcher.log = MergedLog((node.name for node in nodes), query, watcher.show_line, _show_note)
     outcomes = send_each(cluster.pool, nodes, StreamServiceLog(query))
     for node in nodes:
         watcher.log.end_past(node.name)
-    return combine_exit_codes(outcome.value for name, outcome in outcomes.items() if name in (holders or outcomes))
+    return {name: outcome.value for name, outcome in outcomes.items()}
 
 
 def _find_silent_nodes_and_holders(cluster: Cluster, query: Query) -> tuple[set[str], set[str]]:
@@ -151,7 +190,8 @@ def _find_silent_nodes_and_holders(cluster: Cluster, query: Query) -> tuple[set[
 
 def _print_local_logs(query: Query) -> int:
     """Print this node's log lines that match the query, and return 0. Raises PiclusterError if they cannot be read."""
-    show_message(f"Showing logs from this node only. For all nodes, {CONTROLLER_HINT}")
+    if not query.until_s:
+        show_message(f"Showing logs from this node only. For all nodes, {CONTROLLER_HINT}")
     node = platform.node()
     log = MergedLog([node], query, lambda _node, text: print(clean_log_line(text), flush=True), _show_note)
     try:

@@ -74,6 +74,8 @@ class Query(NamedTuple):
     follows: bool = False
     asked_s: float = 0.0
     """The controller's time. On a node whose clock is behind that, `since_s` is earlier by as much."""
+    until_s: float = 0.0
+    """The time of an exit by the node's clock. Only the program's own lines before it are wanted."""
 
 
 class LogFile:
@@ -98,9 +100,10 @@ class LogFile:
                 return _read_time(match), is_trimmed
         return None
 
-    def skip_old_entries(self, count: int, since_s: float) -> None:
+    def skip_old_entries(self, count: int, since_s: float, until_s: float = 0.0) -> None:
         """Move the read position to shortly before the last `count` lines since `since_s`, so a large file is not read
-        whole. A negative `count` means all lines. Nothing happens if the file is missing."""
+        whole. A negative `count` means all lines. Nothing happens if the file is missing. Lines after a given
+        `until_s` do not count."""
         with suppress(FileNotFoundError), self._path.open("rb", buffering=0) as file:
             data_offset = _find_data_offset(file)
             offset = file.seek(0, os.SEEK_END) if count >= 0 or since_s else data_offset
@@ -108,7 +111,8 @@ class LogFile:
             while offset > data_offset:
                 offset = file.seek(max(data_offset, offset - BLOCK_BYTES))
                 matches = list(FILE_ENTRY.finditer(file.read(BLOCK_BYTES)))
-                line_count += sum(match[4] == b"F" and self._is_wanted(match[3]) for match in matches)
+                counted = (match for match in matches if not until_s or _read_time(match) <= until_s)
+                line_count += sum(match[4] == b"F" and self._is_wanted(match[3]) for match in counted)
                 if 0 <= count < line_count or (matches and _read_time(matches[-1]) < since_s):
                     break
             self._anchor = file.read(offset - file.seek(max(0, offset - ANCHOR_BYTES)))
@@ -181,7 +185,7 @@ def read_program_lines(path: Path, count: int, since_s: float, until_s: float = 
     of 0 means no end.
     """
     file = LogFile(path, "container", with_timers=False)
-    file.skip_old_entries(-1 if until_s else count, since_s)
+    file.skip_old_entries(count, since_s, until_s)
     entries = (entry for entry in file.read_entries() if since_s <= entry.time_s <= (until_s or entry.time_s))
     return [entry.format() for entry in deque(entries, count)]
 
@@ -248,11 +252,14 @@ def _read_journal(query: Query) -> list[Entry]:
     options = [f"--lines={'all' if query.last_lines < 0 else query.last_lines + NOISE_LINES}"]
     if query.last_lines < 0 and query.since_s:  # with both options, some versions print the first lines and not the last
         options.append(f"--since=@{int(query.since_s)}")
+    if query.until_s:  # going backwards, it counts the lines from that time
+        options += [f"--until=@{query.until_s:.6f}", "--reverse"]
     with _start_journalctl(query, *options) as journalctl:
         output = journalctl.communicate()[0]
     if journalctl.returncode:
         raise OSError(f"journalctl exited with code {journalctl.returncode}")
-    return list(_parse_journal(output, query))
+    entries = list(_parse_journal(output, query))
+    return sorted(entries, key=lambda entry: entry.time_s) if query.until_s else entries
 
 
 def merge_entries(sources: Iterable[Iterable[Entry]], count: int = -1) -> Iterable[Entry]:
@@ -271,18 +278,20 @@ def read_lines(query: Query) -> Iterator[list[str]]:
     since_s = began_s - time.monotonic() if query.only_this_boot else query.since_s
     names = filter(None, map(find_container, query.units))
     files = [LogFile(Path(query.folder, f"{name}.log"), name, with_timers=query.with_timers) for name in names]
-    journal = _read_journal(query)
+    has_files = any(Path(query.folder, f"{file.name}.log").exists() for file in files)
+    journal = [] if query.until_s and has_files and not query.with_managers else _read_journal(query)
     beginnings = []
     for file in files:
-        file.skip_old_entries(query.last_lines, since_s)
+        file.skip_old_entries(query.last_lines, since_s, query.until_s)
         if beginning := file.find_beginning():
             beginnings.append(f"{BEGINNING} {beginning[0]} {file.name} {'trimmed' if beginning[1] else 'whole'}")
-    if journal and not any(Path(query.folder, f"{file.name}.log").exists() for file in files):
+    if journal and not has_files:
         beginnings.append(f"{BEGINNING} {journal[0].time_s} - journal")
-    yield beginnings
+    yield [] if query.until_s else beginnings
+    until_s = query.until_s or float("inf")
     sources = (journal, *(file.read_entries() for file in files))
     for entry in merge_entries(
-        [(entry for entry in source if entry.time_s >= since_s) for source in sources], query.last_lines
+        [(entry for entry in source if since_s <= entry.time_s <= until_s) for source in sources], query.last_lines
     ):
         yield [entry.format()]
     yield [PRESENT]
