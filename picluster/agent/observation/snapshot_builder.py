@@ -21,6 +21,7 @@ from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.conditions.sites import mark_down_sites
 from picluster.core.frozen import frozen_dataclass, replace
+from picluster.core.local_names import LocalNames, mark_taken_names
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
@@ -107,6 +108,11 @@ def take_snapshot(
         notices=tuple(filter(None, (describe_maintenance(nodes), *builder.list_wifi_notices(), *map(str, notices)))),
         notice_reasons=tuple(notice for notice in notices if isinstance(notice, Reason)),
         slack_ms=inventory.configuration.timing.slack_ms,
+        local_names=mark_taken_names(
+            inventory.setting(LocalNames),
+            (pair for report in peer_reports.values() if not report.silent for pair in report.data.taken_names),
+            {floating.address for floating in addresses},
+        ),
         services=services,
     )
 

@@ -244,6 +244,8 @@ class DataReports:
     failed_parts: tuple[PartFailure, ...] = ()
     """The parts of the sender's companion that do not work."""
     only_copies: tuple[OnlyCopy, ...] = ()
+    taken_names: tuple[tuple[str, str], ...] = ()
+    """The names in `.local` that the sender leaves to other devices, each with that device's address."""
 
 
 @frozen_dataclass

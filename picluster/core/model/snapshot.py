@@ -15,6 +15,7 @@ from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.previous_release import parse_node_note, parse_sentence
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.local_names import LocalName
 from picluster.core.majority import GATEWAY, electorate_of, is_majority
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
@@ -420,6 +421,8 @@ class ClusterSnapshot:
     """Why nothing is known of the nodes, such as that the observer's computer has no network. `is_waiting` holds then."""
     notice_reasons: tuple[Reason, ...] | None = None
     """Those of `notices` that have a code. None: the snapshot is from an agent of 0.9.0."""
+    local_names: tuple[LocalName, ...] = ()
+    """What the nodes announce by mDNS. `picluster.core.texts.links` puts these names into links."""
 
     def list_notices(self, code: Code) -> list[str]:
         """Return the notices that have this code."""
