@@ -55,6 +55,7 @@ LIBRARIES = (
     Library("colorzero", "2.0", compiled=False),
     Library("gpiozero", "2.0.1.post2", compiled=False),
     Library("ifaddr", "0.2", compiled=False),
+    Library("rich", "13.7", compiled=False),  # without its dependencies, which only Markdown and source code need
     Library("zeroconf", "0.149.17", compiled=True),
 )
 

@@ -211,7 +211,7 @@ for wheel in collect_agent_wheels({"pi": node}, None, print)["pi"]:
 """
     lines = say(installed, "python", "-c", program, XDG_CACHE_HOME=str(tmp_path)).splitlines()
     assert lines[-1] == f"zeroconf-{ZEROCONF}-py3-none-any.whl"
-    assert lines[-2] == f"ifaddr-{VERSIONS['ifaddr']}-py3-none-any.whl"
+    assert lines[-3] == f"ifaddr-{VERSIONS['ifaddr']}-py3-none-any.whl"
     assert any("pip is not installed for this Python" in line for line in lines)
 
 
