@@ -30,8 +30,8 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.resources import Resource
+from picluster.provision.ssh.credentials import Credentials
 from picluster.provision.ssh.host_keys import HostKeyVerifier
-from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.shell import connect
 from picluster.provision.ssh.user_config import SshTarget, UserSshConfig
 

@@ -31,9 +31,9 @@ from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.user_config import UserSshConfig
 
 if TYPE_CHECKING:
-    from picluster.provision.ssh.login import Password
+    from picluster.provision.ssh.credentials import KnownPasswords
 
-TYPED_PASSWORDS: dict[Path, list[Password]] = {}
+TYPED_PASSWORDS: dict[Path, KnownPasswords] = {}
 """The passwords that the user has typed, by the cluster's key file. They stay until the program ends, so a command that logs
 in twice asks only once."""
 
@@ -122,13 +122,13 @@ class NodeConnector:
     """Logs in with the controller's key, otherwise with a typed password. The user confirms new host keys first."""
 
     def __init__(self, inventory: Inventory, secrets: Secrets, prompts: Prompts) -> None:
-        from picluster.provision.ssh.login import Credentials  # noqa: PLC0415  loads paramiko, which OpenSSH's client does without
+        from picluster.provision.ssh.credentials import Credentials  # noqa: PLC0415  loads paramiko, which OpenSSH's client does without
 
         self._inventory = inventory
         self.prompts = prompts
         self._trusts_all = False
         self.trust = load_host_key_verifier(inventory, secrets, self._confirm_host_key)
-        typed_passwords = TYPED_PASSWORDS.setdefault(secrets.controller_key_path.absolute(), [])
+        typed_passwords = TYPED_PASSWORDS.setdefault(secrets.controller_key_path.absolute(), {})
         self.credentials = Credentials(
             secrets.controller_key_path, prompts.ask, self.trust.wait_for_pending_keys, typed_passwords
         )

@@ -5,7 +5,8 @@
     ssh_config          reads that file like OpenSSH
     host_keys           verifies host keys by the cluster's own known_hosts
     host_key_policies   connects that check to paramiko, and verifies jump hosts by the user's known_hosts
-    login               logs in by keys, or else by a password that the user types once
+    credentials         asks the user for passwords and passphrases, and remembers them
+    login               logs in by keys, or else by a password
     transport           provides the connection below a login, with timeouts
     login_errors        has the messages for failed and lost connections
     connect             opens connections, through jump hosts, and logs in

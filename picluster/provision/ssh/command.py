@@ -17,7 +17,7 @@ import paramiko
 
 from picluster.core.login_shell import GreetingFilter, mark_line
 from picluster.errors import AccessError, NotStartedError, SudoError
-from picluster.provision.ssh.login import MOST_PASSWORDS, Credentials, Password
+from picluster.provision.ssh.credentials import Credentials, Password, PasswordAttempts
 
 CHUNK_BYTES = 65_536
 TAIL_BYTES = 4_096
@@ -143,7 +143,7 @@ class Sudo:
         self._node = node
         self._credentials = credentials
         self._prompt = f"PICLUSTER-SUDO-PROMPT-{secrets.token_hex(8)}:"
-        self._tried_passwords: list[Password] = []
+        self._passwords = PasswordAttempts(credentials, self._account_label, for_sudo=True)
         self._error_output = b""
 
     @property
@@ -159,15 +159,15 @@ class Sudo:
         has_prompt = self._prompt.encode() in self._error_output
         while self._prompt.encode() in self._error_output:
             self._error_output = self._error_output.partition(self._prompt.encode())[2]
-            if len(self._tried_passwords) == MOST_PASSWORDS:
+            self._passwords.record_refusal()
+            if self._passwords.are_used_up:
                 raise SudoError(self.wrong_password_message)
-            self._tried_passwords.append(self._get_password())
-            write(self._tried_passwords[-1].reveal().encode() + b"\n")
+            write(self._get_password().reveal().encode() + b"\n")
         return has_prompt
 
     def _get_password(self) -> Password:
         try:
-            return self._credentials.get_password(f"{self._account_label}, for sudo", self._tried_passwords)
+            return self._passwords.choose()
         except AccessError as error:
             reason = str(error).partition(":")[0]  # the rest repeats the question
             raise SudoError(
@@ -177,9 +177,16 @@ class Sudo:
 
     def record_success(self) -> None:
         """Record that sudo has accepted the last password, if it asked for one, and that this node needs a password."""
-        if self._tried_passwords:
-            self._credentials.prefer_password(self._tried_passwords[-1])
+        if self._passwords.current:
+            self._passwords.record_success()
             self._credentials.sudo_asked.add(self._node)
+
+    def prepare_retry(self, error_output: str) -> bool:
+        """Return whether sudo has given up while the user has attempts left, since it counts guessed passwords too."""
+        if self._passwords.current is None or "incorrect" not in error_output:
+            return False
+        self._passwords.record_refusal()
+        return not self._passwords.are_used_up
 
     def explain_failure(self, code: int, error_output: str) -> str:
         message = error_output.replace(self._prompt, "").strip()

@@ -8,8 +8,9 @@ order, so they are connected one by one.
 from __future__ import annotations
 
 import socket
+import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 
@@ -20,15 +21,15 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.errors import AccessError
 from picluster.provision.ssh import login_errors
+from picluster.provision.ssh.credentials import Credentials
 from picluster.provision.ssh.host_key_policies import NodePolicy, UserPolicy
 from picluster.provision.ssh.host_keys import HostKeyVerifier
-from picluster.provision.ssh.login import Credentials, KeysRefused, LoginByKeys, LoginByPassword
+from picluster.provision.ssh.login import KeysRefused, Login
 from picluster.provision.ssh.transport import Proxy, SshTimeouts, WatchedTransport, open_tcp_connection
 from picluster.provision.ssh.user_config import Route, UserSshConfig
 
-MAX_CONNECTIONS = 4
-"""The most connections for one login: by keys, by password, and both again if the server disconnected while the user was
-asked."""
+MOST_TIMEOUTS = 3
+"""How often in a row a server may disconnect while the user is asked a question."""
 MAX_JUMP_DEPTH = 8
 
 
@@ -38,6 +39,10 @@ class UnreachableError(AccessError):
 
 class _CutShortError(Exception):
     """The connection ended before the login."""
+
+
+class _BlockedError(_CutShortError):
+    """The server accepts no connection from this machine for a while."""
 
 
 @frozen_dataclass
@@ -90,21 +95,29 @@ class RouteConnector:
     ) -> tuple[Connection, ExitStack]:
         """Log in to a node or jump host by keys, or else by password. Returns the connection, and the stack that closes it.
 
-        It connects again if the server has disconnected while the user was asked a question.
+        It connects again if the server has disconnected after refusing some keys or passwords, or during a question.
         """
-        login_class: type[LoginByKeys | LoginByPassword] = LoginByKeys
-        for _ in range(MAX_CONNECTIONS):
-            questions_before = self._count_questions()
-            with ExitStack() as cleanup:
+        timeouts = 0
+        waited_s = 0
+        with closing(Login(route, credentials)) as login:
+            while timeouts < MOST_TIMEOUTS:
+                failures, questions = login.failures, self._count_questions()
                 try:
-                    return self._open_connection(
-                        cleanup, route, key_check, login_class(route, credentials), depth
-                    ), cleanup.pop_all()
+                    with ExitStack() as cleanup:
+                        return self._open_connection(cleanup, route, key_check, login, depth), cleanup.pop_all()
                 except KeysRefused:
-                    login_class = LoginByPassword
+                    continue
                 except _CutShortError as error:
-                    if self._count_questions() == questions_before:
-                        raise UnreachableError(str(error)) from error
+                    if login.failures > failures:
+                        timeouts = 0
+                        waited_s = 0
+                    elif isinstance(error, _BlockedError) and failures and waited_s < self._timeouts.penalty_s:
+                        time.sleep(1)
+                        waited_s += 1
+                    elif self._count_questions() > questions:
+                        timeouts += 1
+                    else:
+                        raise UnreachableError(f"{error}{login.describe_untried_keys()}") from error
         raise UnreachableError(f"{route.host} port {route.port} closes the connection at every login as {route.user}")
 
     def _count_questions(self) -> int:
@@ -112,7 +125,7 @@ class RouteConnector:
         return self._credentials.questions + self._credentials.jump_host_credentials.questions + self._trust.questions
 
     def _open_connection(
-        self, cleanup: ExitStack, route: Route, key_check: _HostKeyCheck, login: LoginByKeys | LoginByPassword, depth: int
+        self, cleanup: ExitStack, route: Route, key_check: _HostKeyCheck, login: Login, depth: int
     ) -> Connection:
         """Make one attempt to connect, verify the host key and log in. Everything that has to be closed is added to
         `cleanup`."""
@@ -135,7 +148,8 @@ class RouteConnector:
         except (AccessError, KeysRefused):
             raise
         except (paramiko.SSHException, EOFError, OSError) as error:
-            raise _CutShortError(self._explain_failure(route, connection, carrier, error)) from error
+            kind = _BlockedError if login_errors.is_refused_for_now(connection.client.get_transport()) else _CutShortError
+            raise kind(self._explain_failure(route, connection, carrier, error)) from error
         connection.transport.watch()
         return connection
 

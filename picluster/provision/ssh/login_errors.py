@@ -62,6 +62,10 @@ def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Except
     return f"{jump} got no response from {endpoint} within {timeouts.silence_s:g} s; check that it is powered on"
 
 
+def is_refused_for_now(transport: WatchedTransport | None) -> bool:
+    return transport is not None and _find_first_other_line(transport.greeting) in TEMPORARY_REFUSALS
+
+
 def describe_login_failure(route: Route, transport: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:
     if not transport.remote_version:
         return _describe_missing_greeting(route, transport, timeouts)

@@ -20,13 +20,13 @@ from typing import Any
 import paramiko
 
 from picluster.core.login_shell import join_words
-from picluster.errors import AccessError, LoginError, NotStartedError, TrustError
+from picluster.errors import AccessError, LoginError, NotStartedError, SudoError, TrustError
 from picluster.provision.remote import COMMAND
 from picluster.provision.ssh.command import TAIL_BYTES, CommandTimeoutError, SshCommand, Sudo, wait_for_start
 from picluster.provision.ssh.connect import OpenLogin, RouteConnector, UnreachableError
+from picluster.provision.ssh.credentials import Credentials
 from picluster.provision.ssh.host_key_policies import host_key_of
 from picluster.provision.ssh.host_keys import HostKeyVerifier, RefusedError
-from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.login_errors import describe_session_failure
 from picluster.provision.ssh.node_protocol import LONGEST_ANSWER_BYTES, LONGEST_LINE_BYTES, LineSplitter, NodeProgram
 from picluster.provision.ssh.transport import DEFAULT_SSH_TIMEOUTS, SshTimeouts
@@ -288,8 +288,7 @@ class SshShell:
         if self._program is None or not self._program.is_running:
             with self._translate_errors():
                 sudo = self._prepare_sudo() if self._route.user != ROOT else None
-                command = self._start_command(join_words([*(sudo.command_prefix if sudo else ()), *COMMAND]))
-                early_output, _ = self._wait_for_start(command, sudo, (READY, b""))
+                command, (early_output, _) = self._start_and_wait(COMMAND, sudo, (READY, b""))
                 self._program = NodeProgram(command, early_output)
         return self._program
 
@@ -308,17 +307,20 @@ class SshShell:
         sudo = self._prepare_sudo()
         marker = f"PICLUSTER-BEGINS-{secrets.token_hex(8)}:"
         script = f"printf {marker}; printf {marker} >&2{'' if has_input else '; exec </dev/null'}\n{command}"
-        process = self._start_command(join_words([*sudo.command_prefix, "sh", "-c", script]))
-        return process, self._wait_for_start(process, sudo, (marker.encode(), marker.encode()))
+        return self._start_and_wait(("sh", "-c", script), sudo, (marker.encode(), marker.encode()))
 
-    def _wait_for_start(self, command: SshCommand, sudo: Sudo | None, markers: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
-        """Wait until the command's two outputs contain their start markers, and return what follows each. The command is
-        closed if that fails."""
-        try:
-            return wait_for_start(command, sudo, markers, self._timeouts.start_s)
-        except BaseException:
-            command.close()
-            raise
+    def _start_and_wait(
+        self, words: Sequence[str], sudo: Sudo | None, markers: tuple[bytes, bytes]
+    ) -> tuple[SshCommand, tuple[bytes, bytes]]:
+        """Start a command, and wait until its two outputs contain their markers. Returns it with what follows each."""
+        while True:
+            command = self._start_command(join_words([*(sudo.command_prefix if sudo else ()), *words]))
+            try:
+                return command, wait_for_start(command, sudo, markers, self._timeouts.start_s)
+            except BaseException as error:
+                command.close()
+                if not (isinstance(error, SudoError) and sudo and sudo.prepare_retry(command.error_tail)):
+                    raise
 
     def _read_lines(
         self,

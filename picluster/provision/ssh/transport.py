@@ -65,6 +65,9 @@ class SshTimeouts:
     """Silence after which a node counts as dead."""
     start_s: float = 60.0
     """The time for the start of a program, during which sudo may wait for a name server."""
+    penalty_s: float = 45.0
+    """The time for which a login waits while the server blocks this machine for its refused keys. OpenSSH does so for 20 s
+    after four connections (man 5 sshd_config, PerSourcePenalties)."""
 
 
 DEFAULT_SSH_TIMEOUTS = SshTimeouts()

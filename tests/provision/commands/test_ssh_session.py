@@ -30,6 +30,7 @@ from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets
+from picluster.provision.ssh.credentials import PasswordAttempts
 from picluster.provision.ssh.keys import make_key_pair
 from tests.cli.test_verbs import PICLUSTER
 from tests.controller.shells import inventory_of, nodes_of
@@ -60,7 +61,7 @@ def test_a_command_that_logs_in_twice_asks_for_the_password_once(tmp_path: Path)
     person = cast("Prompts", SimpleNamespace(ask=lambda question: asked.append(question) or "raspberry"))
     for place in ("home", "home", "another cluster"):
         way = NodeConnector(inventory_of("pi1"), Secrets(tmp_path / place), person)
-        assert way.credentials.get_password(place, ()).reveal() == "raspberry"
+        assert PasswordAttempts(way.credentials, place).choose().reveal() == "raspberry"
     assert asked == ["Password for home: ", "Password for another cluster: "]
 
 

@@ -13,9 +13,9 @@ from typing import TypeVar
 import pytest
 
 from picluster.errors import AccessError
+from picluster.provision.ssh.credentials import Credentials
 from picluster.provision.ssh.host_keys import HostKeyVerifier
 from picluster.provision.ssh.keys import make_key_pair
-from picluster.provision.ssh.login import Credentials
 from picluster.provision.ssh.shell import SshShell, connect
 from picluster.provision.ssh.transport import DEFAULT_SSH_TIMEOUTS, SshTimeouts
 from picluster.provision.ssh.user_config import SshTarget, UserSshConfig

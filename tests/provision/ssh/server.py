@@ -98,6 +98,8 @@ class Server:
         self._logins: list[paramiko.Transport] = []
         self.port = int(self._listener.getsockname()[1])
         self.doormen: list[_Doorman] = []
+        self.is_blocking: Callable[[], bool] = bool
+        """Whether it turns the next connection away, as OpenSSH does after many failures."""
 
     @property
     def tries(self) -> list[list[str]]:
@@ -118,8 +120,8 @@ class Server:
             login.close()
 
     def say_goodbye(self, words: str) -> None:
-        """To everybody who is there (RFC 4253 section 11.1)."""
-        for login in self._logins:
+        """To the latest caller (RFC 4253 section 11.1)."""
+        for login in self._logins[-1:]:
             message = paramiko.Message()
             message.add_byte(cMSG_DISCONNECT)
             message.add_int(BY_APPLICATION)
@@ -133,6 +135,11 @@ class Server:
                 connection, _ = self._listener.accept()
             except OSError:
                 return
+            if self.is_blocking():
+                with connection:
+                    connection.recv(1_024)
+                    connection.sendall(b"Not allowed at this time\r\n")
+                continue
             login = paramiko.Transport(connection)
             login.add_server_key(self._host_key)
             self.doormen.append(self._doorman())

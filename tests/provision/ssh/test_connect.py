@@ -115,11 +115,9 @@ def test_a_server_that_has_too_many_callers(controller: Controller) -> None:
 
 @NEEDS_SSHD
 def test_a_server_that_hangs_up_in_the_middle_of_a_login(controller: Controller) -> None:
-    with running(more="MaxAuthTries 1\n") as sshd:
-        said = controller.why_not(sshd.port)
-    assert re.search(
-        rf"during the login as {PI} \(Too many authentication failures\); see journalctl -u ssh on that machine", said
-    )
+    with Server(["publickey"], ponders=lambda: server.say_goodbye("Going down")) as server:
+        said = controller.why_not(server.port)
+    assert re.search(rf"during the login as {PI} \(Going down\); see journalctl -u ssh on that machine", said)
 
 
 def test_a_server_that_never_judges_a_key(controller: Controller) -> None:

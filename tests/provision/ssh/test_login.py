@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
@@ -15,13 +12,13 @@ import paramiko
 import pytest
 
 from picluster.errors import AccessError
+from picluster.provision.ssh.credentials import Credentials, Password, PasswordAttempts
 from picluster.provision.ssh.keys import make_key_pair
-from picluster.provision.ssh.login import Credentials, Password
 from picluster.provision.ssh.shell import SshShell
 from picluster.provision.ssh.user_config import UserSshConfig
 from picluster.provision.trust.host_key import HostKey
-from tests.needs import need
-from tests.patience import PATIENCE_S, until
+from tests.patience import PATIENCE_S
+from tests.provision.ssh.agent import agent_with
 from tests.provision.ssh.scene import Controller, log_of, within
 from tests.provision.ssh.server import Server
 from tests.provision.ssh.sshd import reason_to_skip, running
@@ -187,24 +184,8 @@ def test_an_encrypted_key_may_be_left_alone(tmp_path: Path) -> None:
 
 @pytest.fixture
 def agent() -> Iterator[tuple[Path, list[str]]]:
-    """An ssh-agent that holds seven keys: its socket, and their public lines."""
-    need("ssh")
-    with tempfile.TemporaryDirectory() as name:
-        place = Path(name)
-        path = place / "agent.sock"
-        process = subprocess.Popen(["ssh-agent", "-D", "-a", str(path)], stdout=subprocess.DEVNULL)
-        try:
-            until(path.exists, "the agent does not listen")
-            pairs = [make_key_pair(f"key {number}") for number in range(7)]
-            for private, _ in pairs:
-                environment = {**os.environ, "SSH_AUTH_SOCK": str(path)}
-                subprocess.run(
-                    ["ssh-add", "-q", "-"], input=private, text=True, env=environment, check=True, timeout=PATIENCE_S
-                )
-            yield path, [public for _, public in pairs]
-        finally:
-            process.kill()
-            process.wait(PATIENCE_S)
+    with agent_with(7) as socket_and_keys:
+        yield socket_and_keys
 
 
 def test_the_agent_is_asked_for_the_key_that_is_named(tmp_path: Path, agent: tuple[Path, list[str]]) -> None:
@@ -235,7 +216,7 @@ def test_an_agent_with_many_keys_does_not_lock_out_the_password(tmp_path: Path, 
     controller = Controller(tmp_path, passwords=["wrong", "raspberry"], configuration=configuration)
     with Server(KEYS_OR_PASSWORD, "raspberry") as server:
         assert said(controller.connect(server.port)) == ["hello"]
-    assert server.tries == [["publickey"] * 5, ["none", "password", "password"]]
+    assert server.tries == [["publickey"] * 8, ["none", "password", "password"]]
 
 
 @pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())
@@ -250,7 +231,7 @@ def test_a_real_server_that_hangs_up_after_some_tries(tmp_path: Path, agent: tup
 def test_secrets_do_not_show_themselves(tmp_path: Path) -> None:
     password = Password("swordfish")
     credentials = Credentials(tmp_path / "none", lambda _: "swordfish")
-    assert credentials.get_password("pi on pi1", []) == password
+    assert PasswordAttempts(credentials, "pi on pi1").choose() == password
     assert "swordfish" not in f"{password} {password!r} {credentials!r} {[password]}"
     assert len({password, Password("swordfish"), Password("other")}) == 2
 
@@ -258,7 +239,7 @@ def test_secrets_do_not_show_themselves(tmp_path: Path) -> None:
 def test_passwords_of_nodes_are_not_for_jump_hosts(tmp_path: Path) -> None:
     answers = ["of the nodes", "of the door"]
     credentials = Credentials(tmp_path / "none", lambda _: answers.pop(0))
-    assert credentials.get_password("pi on pi1", []).reveal() == "of the nodes"
-    assert credentials.jump_host_credentials.get_password("ann on door", []).reveal() == "of the door"
+    assert PasswordAttempts(credentials, "pi on pi1").choose().reveal() == "of the nodes"
+    assert PasswordAttempts(credentials.jump_host_credentials, "ann on door").choose().reveal() == "of the door"
     assert credentials.jump_host_credentials.key_file is None
-    assert credentials.get_password("pi on pi2", []).reveal() == "of the nodes"
+    assert PasswordAttempts(credentials, "pi on pi2").choose().reveal() == "of the nodes"

@@ -94,10 +94,12 @@ def _log_in_to_node(
 ) -> DockerHost:
     """Return a `DockerHost` for a node of the cluster, using the cluster's credentials. `logins` closes it later."""
     from picluster.apps.moves.system.node_host import NodeHost  # noqa: PLC0415  it loads paramiko
+    from picluster.provision.ssh.credentials import PasswordAttempts  # noqa: PLC0415
 
     def get_sudo_password() -> str:
         """Return the node's password for sudo; the owner is asked only if it is not known yet."""
-        return login_method.credentials.get_password(f"{node.access.user} on {node.name}, for sudo", ()).reveal()
+        account = f"{node.access.user} on {node.name}"
+        return PasswordAttempts(login_method.credentials, account, for_sudo=True, guesses=0).choose().reveal()
 
     if name == THIS_MACHINE:
         host = logins.enter_context(connect_to_docker_host(name, [], get_sudo_password if has_keyboard() else None))
