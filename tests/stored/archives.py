@@ -1,5 +1,6 @@
 """Opens what the releases have stored. `make.py` says how it gets into `fixtures/`."""
 
+import lzma
 import subprocess
 from pathlib import Path
 
@@ -15,7 +16,7 @@ FIRST_RELEASES = {
     "layers": "0.7.0",
     "notes": "0.6.0",
 }
-TAR = ("tar", "--xz", "--sparse", "--numeric-owner", "--xattrs", "--xattrs-include=*")
+TAR = ("tar", "--sparse", "--numeric-owner", "--xattrs", "--xattrs-include=*")
 
 
 def list_releases(kind: str) -> list[str]:
@@ -26,5 +27,6 @@ def list_releases(kind: str) -> list[str]:
 def unpack(kind: str, release: str, place: Path, part: str = "") -> Path:
     """Return the folder with a new copy of what the release has written, or of one part of it."""
     member = Path(release, part)
-    subprocess.run([*TAR, "-xpf", FIXTURES / f"{kind}.tar.xz", "-C", place, member], check=True)
+    archive = lzma.decompress((FIXTURES / f"{kind}.tar.xz").read_bytes())  # a minimal Debian has no xz
+    subprocess.run([*TAR, "-xpf", "-", "-C", place, member], input=archive, check=True)
     return place / member

@@ -31,7 +31,7 @@ def make_fixture(kind: str, scratch: Path) -> None:
         content = os.fsencode(file.readlink()) if file.is_symlink() else file.read_bytes() if file.is_file() else b""
         assert os.fsencode(scratch) not in content, f"{file} names a path of this machine"
     subprocess.run(
-        [*TAR, "--sort=name", "-cf", FIXTURES / f"{kind}.tar.xz", *list_releases(kind)], cwd=scratch / kind, check=True
+        [*TAR, "--sort=name", "-cJf", FIXTURES / f"{kind}.tar.xz", *list_releases(kind)], cwd=scratch / kind, check=True
     )
 
 
