@@ -1,12 +1,13 @@
 # See docs/project/releasing.md. The check needs root, loop devices and systemd-nspawn, and a skipped test counts as failed.
-# It has passed only on Debian 12. On Ubuntu, expect failures in the tests that need Debian's packages.
+# Many tests fetch Debian's packages from the machine's own sources, so it runs in a Debian container. Its volumes keep the
+# tests' overlays off Docker's.
 name: Release check
 
 on:
   workflow_dispatch:
     inputs:
       runner:
-        description: The label of the x86-64 Linux machines to run on
+        description: The label of the x86-64 Linux machines to run on, which need Docker
         default: ubuntu-24.04
 
 permissions:
@@ -19,8 +20,13 @@ jobs:
       matrix:
         number: [1, 2, 3, 4, 5, 6]
     runs-on: ${{ inputs.runner }}
+    container:
+      image: debian:12
+      options: --privileged --init --cgroupns=host
+      volumes: ["/dev:/dev", "/lib/modules:/lib/modules", /tmp, /var/tmp, /var/cache/picluster, /var/lib/containers]
     timeout-minutes: 240
     steps:
+      - run: apt-get update -qq && apt-get install -qq bzip2 ca-certificates git make procps python3-venv
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
@@ -39,8 +45,13 @@ jobs:
   merge:
     needs: shard
     runs-on: ${{ inputs.runner }}
+    container:
+      image: debian:12
+      options: --privileged --init --cgroupns=host
+      volumes: ["/dev:/dev", "/lib/modules:/lib/modules", /tmp, /var/tmp, /var/cache/picluster, /var/lib/containers]
     timeout-minutes: 60
     steps:
+      - run: apt-get update -qq && apt-get install -qq bzip2 ca-certificates git make procps python3-venv
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0

@@ -1,5 +1,5 @@
 name: Release check
-description: Prepare this machine, and run a new release check on it
+description: Prepare this Debian container, and run a new release check on it
 
 inputs:
   arguments:
@@ -17,7 +17,8 @@ runs:
       env:
         ARGUMENTS: ${{ inputs.arguments }}
       run: |
-        sudo install "$RUNNER_TEMP/bin/micromamba" /usr/local/bin
-        sudo sysctl --ignore kernel.apparmor_restrict_unprivileged_userns=0
-        sudo make programs
-        sudo make release-check ARGS="--anew $ARGUMENTS"
+        install "$RUNNER_TEMP/bin/micromamba" /usr/local/bin
+        sysctl --ignore kernel.apparmor_restrict_unprivileged_userns=0
+        git config --system --add safe.directory "*"
+        make programs
+        make release-check ARGS="--anew $ARGUMENTS"
