@@ -109,7 +109,7 @@ class Candidacy:
         """Return the other node that has recently shown that it holds the address, or an empty string if none has."""
         previous = self.previous_holder
         is_unreleased = previous.holder is not None or previous.cause is Cause.SILENCE
-        is_recent = now_ns < previous.heard_ns + 3 * self.claims.timing.grant_ns
+        is_recent = now_ns < previous.claimed_ns + 3 * self.claims.timing.grant_ns
         return previous.name if is_unreleased and is_recent and previous.name != self._member.me.node else ""
 
     def silent_holder(self, now_ns: int) -> str:
@@ -157,7 +157,7 @@ class Candidacy:
             self.wake_ns = my_turn_ns
             return
         if self.previous_holder.holder is not None:
-            self.previous_holder.mark_vacant(self.previous_holder.heard_ns, Cause.SILENCE)
+            self.previous_holder.mark_vacant(self.previous_holder.claimed_ns, Cause.SILENCE)
         self._enter_phase(Phase.ASKING)
         self._ballot.begin()
         self._round = 0
@@ -322,7 +322,7 @@ class Candidacy:
             return
         self.holder_wait.end()
         if self.previous_holder.holder is not None:
-            self.previous_holder.mark_vacant(self.previous_holder.heard_ns, Cause.SILENCE)
+            self.previous_holder.mark_vacant(self.previous_holder.claimed_ns, Cause.SILENCE)
         if self.phase is not Phase.CLAIMING:
             self._watch_until(now_ns)
 
@@ -366,7 +366,7 @@ class Candidacy:
                 self.previous_holder.cause = Cause.SILENCE
                 # The holder's term may be longer than the one that is known here.
                 voter_heard_ns = min(now_ns, free_ns - self.claims.timing.grant_ns)
-                self.previous_holder.record_sighting(refusal.holder, max(self.previous_holder.heard_ns, voter_heard_ns))
+                self.previous_holder.record_sighting(refusal.holder, max(self.previous_holder.claimed_ns, voter_heard_ns))
             self.wake_ns = min(self.wake_ns, free_ns + self._others_first_ns)
         self._back_off_if_outvoted(now_ns)
 

@@ -43,6 +43,7 @@ class Lease:
         this lease."""
         self._alone_since_ns = 0
         self._taken_from = ""
+        self._cause = previous_holder.cause
         self._outage_ns = 0
         self._next_defence_ns = 0
         """The time from which the address may be defended again."""
@@ -62,7 +63,7 @@ class Lease:
             remaining_us,
             held_us,
             self._taken_from,
-            self._previous_holder.outage_cause,
+            self._cause,
             self._outage_ns // 1_000,
         )
 
@@ -74,10 +75,12 @@ class Lease:
         self.end_ns = end_ns
         self.taken_ns = now_ns
         self.is_renewed = False
-        self._taken_from = previous_holder.name
+        self._taken_from = previous_holder.last_hold.node
+        self._cause = previous_holder.last_hold.cause
+        self._outage_ns = now_ns - previous_holder.heard_ns if self._taken_from else 0
         previous_holder.name = member.me.node
         previous_holder.holder = None
-        self._outage_ns = now_ns - previous_holder.heard_ns if self._taken_from else 0
+        previous_holder.confirm_holder(member.me.node)
         self._renew_ns = member.pulse.next_renewal_ns(now_ns, self._claims.timing.renewal_ns)
         self._retry_pause_ns = self._claims.timing.retry_ns
         self.announcements.begin(now_ns)
@@ -86,11 +89,7 @@ class Lease:
         self._request_hold()
         self._announce(now_ns)
         member.add_effect(
-            Emit(
-                event_text.make_takeover_event(
-                    self.floating, self._taken_from, previous_holder.outage_cause, self._outage_ns
-                )
-            )
+            Emit(event_text.make_takeover_event(self.floating, self._taken_from, self._cause, self._outage_ns))
         )
         self._stop_retries_if_granted()
 

@@ -197,8 +197,10 @@ class Member:
         returned_peers = peers.keys() - self.peers.keys()
         self._update_holder_waits(now_ns, peers)
         self.peers = peers
-        for name in peers:
+        for name, peer in peers.items():
             self._end_discovery_if_voter(now_ns, name)
+            for address in peer.holds & self.candidacies.keys():
+                self.candidacies[address].previous_holder.confirm_holder(name)
         for address in self.held_by_peers & self.candidacies.keys():
             self.candidacies[address].clear_foreign_suspicion(now_ns)
         for candidacy in self.list_holding_candidacies():

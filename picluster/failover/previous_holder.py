@@ -1,13 +1,23 @@
 """What a candidate knows of the previous holder of an address: its name, until when it held the address, and why it stopped.
 
-From this the next holder computes the outage. A node may claim the address and never hold it; so the earlier record is kept
-until then, in case that node withdraws its claim.
+From this the next holder computes the outage. A node may claim the address and never hold it, and its withdrawal may be
+lost. So the outage counts from the holder before it, until there is proof that the claimant holds the address.
 """
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from picluster.core.model.messages import Cause
 from picluster.failover.voter import Holder
+
+
+class PastHold(NamedTuple):
+    """A node that has really held the address, its last sign, and why it stopped."""
+
+    node: str
+    heard_ns: int
+    cause: Cause
 
 
 class PreviousHolder:
@@ -18,24 +28,29 @@ class PreviousHolder:
         """The node that renewed last; None where the address is vacant, as far as this node knows."""
         self.name = ""
         """The name of the last known holder, which may be this node; it stays when the address is vacant."""
-        self.heard_ns = now_ns
-        """When the last datagram of a holder arrived."""
+        self.claimed_ns = now_ns
+        """When the last datagram of a holder or a claimant arrived."""
         self.cause = Cause.FIRST
         """Why the address is vacant, or was before the last takeover."""
         self._holder_before_claim = ("", now_ns, now_ns)
         """The holder before another node claimed the address, the time of its last datagram, and the time of that claim."""
-        self._cause_before = Cause.FIRST
-        """Why that holder was gone."""
-        self._claim_failed = False
+        self._proven_hold: PastHold | None = None
+        """The last real hold, while it is not known that the latest claims have led to one."""
 
     @property
-    def outage_cause(self) -> Cause:
-        """The cause of the vacancy, for reports. Unlike `cause` it ignores a failed claim, which does not explain why the
-        last holder is gone."""
-        return self._cause_before if self._claim_failed and self.cause is Cause.EXPIRED else self.cause
+    def last_hold(self) -> PastHold:
+        """The hold from whose end the outage counts. It is for reports only; no decision depends on it."""
+        return self._proven_hold or PastHold(self.name, self.claimed_ns, self.cause)
+
+    @property
+    def heard_ns(self) -> int:
+        """When a real holder was last heard."""
+        return self.last_hold.heard_ns
 
     def record_claim(self, claimant: Holder, now_ns: int) -> None:
         """Record a node that has claimed or renewed the lease as the latest holder. It may not hold the address yet."""
+        if self.holder is None:
+            self._doubt_claims()
         self.record_sighting(claimant.node, now_ns)
         self.holder = claimant
 
@@ -43,18 +58,27 @@ class PreviousHolder:
         """Record the node as the last known holder at `seen_ns`. The holder before it is kept, in case the node's claim
         fails."""
         if node != self.name:
-            self._holder_before_claim = (self.name, self.heard_ns, seen_ns)
-            self._cause_before = self.outage_cause if self.holder is None else Cause.SILENCE
+            self._holder_before_claim = (self.name, self.claimed_ns, seen_ns)
+            self._doubt_claims()
         self.name = node
-        self.heard_ns = seen_ns
+        self.claimed_ns = seen_ns
+
+    def _doubt_claims(self) -> None:
+        if self.name and self._proven_hold is None:
+            self._proven_hold = PastHold(self.name, self.claimed_ns, self.cause if self.holder is None else Cause.SILENCE)
+
+    def confirm_holder(self, node: str) -> None:
+        """Record that this node holds the address, as its heartbeat says. Its claims then count as signs of a holder."""
+        if node == self.name:
+            self._proven_hold = None
 
     def mark_vacant(self, since_ns: int, cause: Cause) -> None:
-        """Record that the address has had no holder since `since_ns`, and why. The last holder's name is kept, and a failed
-        claim is forgotten."""
+        """Record that the address has had no holder since `since_ns`, and why. The last holder's name is kept."""
         self.holder = None
-        self.heard_ns = since_ns
+        self.claimed_ns = since_ns
         self.cause = cause
-        self._claim_failed = False
+        if cause not in (Cause.SILENCE, Cause.EXPIRED):  # only a holder hands an address over
+            self.confirm_holder(self.name)
 
     def record_withdrawal(self, node: str, now_ns: int, lease_ns: int) -> bool:
         """Record that a node gives the address up for lack of votes, and return whether it has really held it. `lease_ns` is
@@ -64,12 +88,13 @@ class PreviousHolder:
         If that is sooner than a lease after its first claim, it has not, and the outage still counts from the holder before
         it.
         """
-        name, heard_ns, began_ns = self._holder_before_claim
+        name, claimed_ns, began_ns = self._holder_before_claim
         has_held = node == self.name and now_ns - began_ns >= lease_ns
-        if name and node == self.name and not has_held:
+        if has_held:
+            self.confirm_holder(node)
+        elif name and node == self.name:
             self.name = name
-            self.heard_ns = heard_ns
-            self._claim_failed = True
+            self.claimed_ns = claimed_ns
         return has_held
 
     def find_silent_holder(self, now_ns: int, within_ns: int) -> str:
@@ -77,4 +102,4 @@ class PreviousHolder:
         there is none."""
         if self.holder is not None:
             return self.holder.node
-        return self.name if self.cause is Cause.SILENCE and now_ns < self.heard_ns + within_ns else ""
+        return self.name if self.cause is Cause.SILENCE and now_ns < self.claimed_ns + within_ns else ""
