@@ -313,7 +313,7 @@ HOUSE = ClusterSnapshot(
 
 def after_cut(snapshot: ClusterSnapshot) -> ClusterSnapshot:
     """`HOUSE`, some seconds after pi2 has lost its power."""
-    move = MoveView("pi2", "pi1", Cause.SILENCE.value, 4_020.0, 14, 5_300.0)
+    move = MoveView("pi2", "pi1", Cause.SILENCE.value, 4_020.0, 14, 5_280.0)
     addresses = (
         replace(one, holder="pi1", held_for_s=14, last_move=move, successors=("pi3",))
         if one.holder == "pi2"

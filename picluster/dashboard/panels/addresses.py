@@ -12,7 +12,7 @@ from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import ALARM, BAD, FILLING, HOLDER, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView
 from picluster.core.texts.amounts import format_duration, format_milliseconds
-from picluster.core.texts.moves import describe_cause
+from picluster.core.texts.moves import describe_cause, format_outage, measure_move_ms
 
 BAR_CELLS = 8
 LEASE_CELLS = BAR_CELLS + 8
@@ -38,7 +38,7 @@ def format_move(move: MoveView, frame: Frame) -> list[Piece]:
     direction = (
         f"{move.previous} {frame.glyphs.arrow} {move.holder}" if move.previous else f"{frame.glyphs.arrow} {move.holder}"
     )
-    outage = [(format_milliseconds(move.outage_ms), STRONG), dot] if move.outage_ms > 0 else []
+    outage = [(format_outage(gap_ms), STRONG), dot] if (gap_ms := measure_move_ms(move)) else []
     return [
         (direction, PLAIN),
         dot,

@@ -49,5 +49,5 @@ def test_a_move_is_timed_until_its_service_answers():
     for state in (ServiceState.RUNNING, ServiceState.STARTING, ServiceState.RUNNING):  # a later restart does not count
         bench.executor.say(ServiceReport("home", state, 60))
         bench.run(1_000)
-        assert describe_move_time(move()) == " in 24 s"
-    assert describe_move_time(replace(move(), cause="moved")) == ", started in 21 s"
+        assert describe_move_time(move()) == " in 25 s", "a little over 24 s, rounded up"
+    assert describe_move_time(replace(move(), cause="moved")) == ", started in 22 s"

@@ -323,7 +323,8 @@ def test_a_move_says_who_to_whom_how_long_and_why(cause: Cause, reason: str) -> 
     after = well("pi2")
     after["pi2"] = replace(after["pi2"], heartbeat=heartbeat("pi2", held(held_ms=10, previous="pi1", cause=cause)))
     nobody = well("nobody")
-    assert story(well(), nobody, after) == [f"web → pi2 after 148 ms: {reason}"]
+    time = "" if cause in (Cause.UNFIT, Cause.EXPIRED) else " after 148 ms"  # clients may have lost it earlier
+    assert story(well(), nobody, after) == [f"web → pi2{time}: {reason}"]
 
 
 def test_every_cause_has_its_words() -> None:
