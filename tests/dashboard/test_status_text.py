@@ -1,20 +1,16 @@
 """`picluster status` fits one screen while all is well, and ends with what is wrong."""
 
-import pytest
-
 from picluster.core.model.snapshot import NodeState
 from picluster.core.model.vitals import Vitals
 from picluster.dashboard.status_text import render_overview
-from picluster.dashboard.summary import summarize_cluster
 from tests.core.conditions.snapshots import cluster
 from tests.services.commands.test_app_table import NAMES, app
 
 PARTS = [app(f"{name}-{part}", app=name) for name in NAMES for part in ("web", "db")]
 
 
-@pytest.mark.parametrize("render", [render_overview, summarize_cluster])
-def test_ten_apps_fit_24_lines_of_80_columns_also_on_a_node(render):
-    text = render(cluster(*PARTS))
+def test_ten_apps_fit_24_lines_of_80_columns():
+    text = render_overview(cluster(*PARTS))
     assert all(name in text for name in NAMES)
     assert len(text.splitlines()) < 24
     assert max(map(len, text.splitlines())) <= 80

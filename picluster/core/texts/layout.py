@@ -1,6 +1,6 @@
 """The shapes that all commands share: tables, wrapped sentences, and the steps that are left for the owner.
 
-They need no library, since `ps`, `status` and `doctor` also run on nodes, which do not have rich.
+They need no library, so that `ps` and `doctor` start quickly on a Pi.
 """
 
 from __future__ import annotations

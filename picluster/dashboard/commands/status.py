@@ -27,7 +27,6 @@ from picluster.core.console.options import VerboseOption, flag
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
 from picluster.core.vitals import Reading, judge
-from picluster.dashboard.summary import summarize_cluster
 from picluster.inventory.commands.inventory_option import inventory_option
 
 EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
@@ -56,7 +55,7 @@ def run(options: StatusOptions) -> int:
         fields = {**build_status_json(snapshot), "not_believed": not_believed}
         print(json.dumps({**fields, "readings": to_plain(judge_node_readings(snapshot))}, indent=2))
     else:
-        print(render_status(snapshot, verbose=options.verbose), end="")
+        print(load_renderer(verbose=options.verbose)(snapshot), end="")
         silence = "" if snapshot.observer_fault else advise_if_no_node_answered(snapshot)
         hints = (silence, describe_waiting_updates(snapshot), describe_balance_hint(snapshot))
         for hint in filter(None, hints):
@@ -88,20 +87,11 @@ def describe_waiting_updates(snapshot: ClusterSnapshot) -> str:
     return f"security updates are pending: {waiting}. To install them: picluster system-update" if waiting else ""
 
 
-def render_status(snapshot: ClusterSnapshot, *, verbose: bool = False) -> str:
-    """Return the cluster's state as the dashboard draws it, or as a few plain lines on nodes, which lack the library
-    rich."""
-    return load_renderer(verbose=verbose)(snapshot)
-
-
 def load_renderer(*, verbose: bool = False) -> Callable[[ClusterSnapshot], str]:
-    """Import and return the function that turns a snapshot into text: the dashboard's, or the plain summary without
-    rich."""
-    try:
-        from picluster.dashboard.export import render_for_stdout  # noqa: PLC0415  nodes lack rich
-        from picluster.dashboard.status_text import render_overview  # noqa: PLC0415  as above
-    except ModuleNotFoundError:
-        return partial(summarize_cluster, verbose=verbose)
+    """Import and return the function that turns a snapshot into text. `--json` does not wait for the library rich."""
+    from picluster.dashboard.export import render_for_stdout  # noqa: PLC0415  see above
+    from picluster.dashboard.status_text import render_overview  # noqa: PLC0415  as above
+
     return render_for_stdout if verbose else render_overview
 
 

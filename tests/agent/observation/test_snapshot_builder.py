@@ -9,6 +9,7 @@ import pytest
 
 from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
 from picluster.agent.observation.snapshot_diff import SnapshotDiff
+from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
@@ -16,7 +17,6 @@ from picluster.core.model.messages import Cause, DataReport, DataReports, Hearin
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState, NodeView
 from picluster.core.texts.moves import describe_cause, describe_move
-from picluster.dashboard.summary_sentence import describe_cluster_state
 from picluster.inventory import load
 from tests.support.notes import reasons_in
 
@@ -210,14 +210,14 @@ def test_a_node_that_cannot_hold_an_address_is_no_healthy_clusters() -> None:
         snapshot = seen(changed(name, reasons=reasons_in("cannot hold dns: no link")))
         assert node(snapshot, name).state is state
         assert snapshot.health is Health.DEGRADED
-        assert "cannot hold dns: no link" in describe_cluster_state(snapshot)
+        assert "cannot hold dns: no link" in str(list_cluster_problems(snapshot)[0])
 
 
 def test_a_node_that_reports_another_one_is_well_itself() -> None:
     snapshot = seen(changed("pi2", reasons=reasons_in("web at pi1 does not answer broadcasts")))
     assert node(snapshot, "pi2").state is NodeState.READY
     assert snapshot.health is Health.DEGRADED
-    assert describe_cluster_state(snapshot) == "pi2: web at pi1 does not answer broadcasts"
+    assert str(list_cluster_problems(snapshot)[0]) == "pi2: web at pi1 does not answer broadcasts"
 
 
 def test_a_node_shows_an_app_that_runs_but_is_unhealthy() -> None:

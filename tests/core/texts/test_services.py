@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.cluster import list_conditions_of_kind
+from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.services import judge_service_severity
 from picluster.core.conditions.volume_status import build_damage_reason
@@ -11,8 +13,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import NodeState, QuorumView, ServiceNodeView, ServiceView
 from picluster.core.texts.services import describe_place, describe_reason, describe_successor
-from picluster.dashboard.summary import summarize_cluster
-from picluster.dashboard.summary_sentence import describe_cluster_state
+from picluster.dashboard.status_text import render_overview
 from tests.dashboard.example import SCENES
 from tests.support.notes import reasons_in
 
@@ -110,18 +111,20 @@ def test_a_service_without_an_address_goes_on_where_else_it_runs():
     assert describe_successor(SCENE, more) == "pi2 and pi3 go on"
 
 
-def test_maintenance_is_in_the_headline_before_what_it_may_have_caused():
+def read_status(snapshot):
+    return " ".join(render_overview(snapshot).split())
+
+
+def test_maintenance_says_where_and_for_how_long():
     one, *others = SCENE.nodes
     some = replace(SCENE, nodes=(replace(one, maintenance_s=7_200), *others))
-    assert describe_cluster_state(some) == "pi1 has been in maintenance for 2 h"
+    assert list_conditions_of_kind(some, ConditionKind.MAINTENANCE)[0].text == "pi1 has been in maintenance for 2 h"
     every = replace(SCENE, nodes=tuple(replace(node, maintenance_s=90) for node in SCENE.nodes))
-    assert describe_cluster_state(every) == "all nodes have been in maintenance for 90 s"
+    [condition] = list_conditions_of_kind(every, ConditionKind.MAINTENANCE)
+    assert condition.text == "all nodes have been in maintenance for 90 s"
 
 
 def test_a_cluster_is_degraded_by_a_service_and_says_which():
-    assert describe_cluster_state(SCENE).endswith(
-        "unhealthy on pi4: no answer for router.lan. See its log: picluster services logs names"
-    )
+    assert "unhealthy on pi4: no answer for router.lan. See its log: picluster services logs names" in read_status(SCENE)
     copied = once(on("pi1", ServiceState.RUNNING, "one copy of its data"))
-    assert describe_cluster_state(replace(SCENE, services=(copied,))) == "home cannot fail over: one copy of its data"
-    assert "home: runs on pi3, up 2 min" in summarize_cluster(SCENE)
+    assert "home cannot fail over: one copy of its data" in read_status(replace(SCENE, services=(copied,)))

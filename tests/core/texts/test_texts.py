@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from picluster.core.texts.amounts import format_duration, format_milliseconds, spell_count
-from picluster.dashboard.summary import summarize_cluster
 from picluster.dashboard.summary_sentence import describe_state_counts
 from tests.dashboard.example import stack
 
@@ -47,15 +46,3 @@ def test_milliseconds(length_ms: float, words: str) -> None:
 def test_small_numbers_are_words_and_states_are_counted() -> None:
     assert [spell_count(count) for count in (0, 1, 6, 7)] == ["no", "one", "six", "7"]
     assert describe_state_counts(stack(10).nodes) == "1 silent, 1 standby, 1 holder, 7 ready"
-
-
-def test_a_summary_names_every_address_and_every_node() -> None:
-    snapshot = stack(5)
-    first, *lines = summarize_cluster(snapshot).splitlines()
-    assert first.startswith(f"{snapshot.cluster}: ")
-    told = [line.split() for line in lines]
-    assert [words[0] for words in told[: len(snapshot.addresses) + 5]] == [
-        *(floating.name for floating in snapshot.addresses),
-        *(node.name for node in snapshot.nodes),
-    ]
-    assert f"held by {snapshot.addresses[0].holder}" in lines[0]

@@ -8,7 +8,7 @@ from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.model.vitals import Vitals
 from picluster.dashboard.commands.status import advise_if_no_node_answered, judge_node_readings
-from picluster.dashboard.summary import summarize_cluster
+from picluster.dashboard.status_text import render_overview
 
 NODES = {"pi1": Vitals(temperature_c=48.0, throttled=0), "pi2": Vitals(temperature_c=81.5, throttled=0x10001), "pi3": None}
 SNAPSHOT = ClusterSnapshot(
@@ -21,8 +21,8 @@ SNAPSHOT = ClusterSnapshot(
 
 
 def test_boards_that_do_not_feel_well_are_named_the_worst_first() -> None:
-    assert "pi2 voltage: too low now" in summarize_cluster(SNAPSHOT)
-    assert "! pi2 temperature: 81.5 °C" in summarize_cluster(SNAPSHOT)
+    assert "pi2 voltage: too low now" in render_overview(SNAPSHOT)
+    assert "pi2 temperature: 81.5 °C" in render_overview(SNAPSHOT)
 
 
 def test_programs_get_every_reading() -> None:

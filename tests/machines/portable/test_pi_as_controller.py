@@ -16,7 +16,7 @@ from tests.machines.support.fresh import PROMPT, WEB, YES, count, fresh, holder
 from tests.machines.support.terminal import typed
 from tests.own_network import outside
 
-VERSIONS = [f"{name}=={metadata.version(name)}" for name in (*(one.name for one in LIBRARIES), "fabric", "paramiko", "rich")]
+VERSIONS = [f"{name}=={metadata.version(name)}" for name in (*(one.name for one in LIBRARIES), "fabric", "paramiko")]
 INSTALLED = cache_directory_of() / "-".join(["console", *VERSIONS])
 HOME = "/home/pi"
 

@@ -181,6 +181,18 @@ def test_what_is_sent_to_a_node_runs_there(installed: Path) -> None:
     assert Path(where.strip()).is_relative_to(installed)
 
 
+def test_the_dashboard_draws_with_what_is_sent_to_a_node(installed: Path) -> None:
+    program = """
+import picluster.cli.watch
+from picluster.core.model.snapshot import ClusterSnapshot, QuorumView
+from picluster.dashboard import export, status_text
+snapshot = ClusterSnapshot("home", "12:00:00", (), (), QuorumView((), (), 0))
+for render in (export.render_for_stdout, export.render_svg, status_text.render_overview):
+    print(render(snapshot).count("12:00:00"))
+"""
+    assert say(installed, "python", "-c", program, FORCE_COLOR="1").split() == ["1", "1", "1"]
+
+
 def test_what_only_a_controller_does_says_so_on_a_node(installed):
     done = subprocess.run([installed / "bin/picluster", "simulate"], capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stderr) == (

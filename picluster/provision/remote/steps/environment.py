@@ -28,8 +28,8 @@ from picluster.provision.remote.steps.wheels import Wheel
 
 TEST_TIMEOUT_S = 120.0
 FOR_CONTROLLERS = (
-    r"/picluster/(cards/|controller/|provision/software/|(.+/)?install(/|\.py)"
-    r"|provision/remote/(?!edits(/copies)?\.py|.*__init__))"
+    r"/(rich/|picluster/(cards/|controller/|provision/software/|(.+/)?install(/|\.py)"
+    r"|provision/remote/(?!edits(/copies)?\.py|.*__init__)))"
 )
 """Modules that no daemon loads. Compiling takes most of the time of this step, so these are compiled when they are used."""
 SCRIPT = """#!{python}
