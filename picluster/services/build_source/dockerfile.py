@@ -1,0 +1,231 @@
+"""What a Dockerfile needs for its target: stages, base images, files of the context, and features of Podman."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+
+from picluster.core.frozen import frozen_dataclass, replace
+from picluster.errors import InventoryError, Mistake
+from picluster.inventory.value_reader import quote_value, suggest_option
+from picluster.services.build_source.instructions import WORD, Instruction, expand_word, split_flags, split_instructions
+from picluster.services.build_source.podman_features import list_lacking_features
+from picluster.services.containers.inventory import IMAGE, expand_image_reference
+
+PLATFORMS = ("linux/arm64", "linux/arm/v7", "linux/arm/v6", "linux/amd64")
+"""What is asked without a platform is answered for all of these together."""
+SCRATCH = "scratch"
+REMOTE_SOURCE = re.compile(r"[a-z]+://|git@")
+NEEDLESS_FLAG = re.compile(r"--link(?:=\w+)?|--network=default|--security=sandbox")
+"""Flags that change only the caching, or name the default."""
+
+
+@frozen_dataclass
+class BaseImage:
+    reference: str
+    """With its registry, as in `docker.io/library/python:3.13`."""
+    line: int
+
+
+@frozen_dataclass
+class Stage:
+    name: str
+    """In lower case; empty if it has none."""
+    instructions: tuple[Instruction, ...]
+    """The first is its `FROM`."""
+
+
+@frozen_dataclass
+class Dockerfile:
+    """A Dockerfile with the arguments and the target of one build."""
+
+    name: str
+    """What messages call it."""
+    text: str
+    preamble: tuple[Instruction, ...]
+    """The instructions `ARG` before the first stage."""
+    stages: tuple[Stage, ...]
+    target: int
+    arguments: tuple[tuple[str, str], ...]
+
+    def __repr__(self) -> str:
+        return f"Dockerfile({self.name!r})"
+
+    def list_base_images(self, platform: str) -> tuple[BaseImage, ...]:
+        """Return the images that the target needs on a platform such as `linux/arm64`, each with its first line.
+
+        Raises InventoryError for an invalid name, or a stage for another processor.
+        """
+        resolver = _Resolver(self, platform)
+        images: dict[str, BaseImage] = {}
+        for number in resolver.list_needed_stages():
+            resolver.check_platform(self.stages[number].instructions[0])
+            for instruction, source in resolver.list_sources(number):
+                if isinstance(source, int) or source == SCRATCH:
+                    continue
+                if not IMAGE.fullmatch(source):
+                    fix = "Correct it, and give each variable a value with ARG before the first FROM, or under args"
+                    raise _make_error(self.name, instruction.line, f"{quote_value(source)} is no image or stage", fix)
+                reference = expand_image_reference(source)
+                images.setdefault(reference, BaseImage(reference, instruction.line))
+        return tuple(images.values())
+
+    def list_missing_features(self, podman_version: str) -> tuple[Mistake, ...]:
+        """Return each use of a feature that this release of Podman lacks, in the stages that the target needs."""
+        features = list_lacking_features(podman_version)
+        return tuple(
+            Mistake(self.name, instruction.line, "", f"Podman {podman_version} does not support {feature.name}", feature.fix)
+            for instruction in map(_drop_needless_flags, self._list_needed_instructions())
+            for feature in features
+            if feature.is_used(instruction)
+        )
+
+    def list_context_paths(self) -> tuple[str, ...] | None:
+        """Return the patterns of what the target reads from the context, or None if a variable or a base image decides."""
+        paths: list[str] = []
+        for written in self._list_needed_instructions():
+            if written.keyword == "FROM" and "onbuild" in written.rest:
+                return None
+            is_trigger = written.keyword == "ONBUILD" and written.rest
+            instruction = Instruction(*split_flags(written.rest), written.line, ()) if is_trigger else written
+            if instruction.keyword in ("COPY", "ADD") and not instruction.read_flags("from"):
+                paths += instruction.list_words()[:-1]
+            for mount in instruction.list_mounts():
+                if mount["type"] == "bind" and "from" not in mount:
+                    paths.append(mount.get("source") or mount.get("src") or ".")
+        local_paths = [path for path in paths if not path.startswith("<<") and not REMOTE_SOURCE.match(path)]
+        return None if any(set(path) & set("$\"'\\") for path in local_paths) else tuple(dict.fromkeys(local_paths))
+
+    def format_for_podman(self, platform: str, names: Mapping[str, str] = MappingProxyType({})) -> str:
+        """Return the text to build, in which each instruction keeps its line.
+
+        Base images have their full reference, or what `names` gives for that. A stage that the target does not need is
+        empty, since old releases of Podman parse it anyway.
+        """
+        resolver = _Resolver(self, platform, names)
+        needed_stages = resolver.list_needed_stages()
+        lines = self.text.split("\n")
+        for number, stage in enumerate(self.stages):
+            for instruction in stage.instructions:
+                if instruction.keyword == "FROM":
+                    base = resolver.spell_source(_read_base(instruction), number) if number in needed_stages else SCRATCH
+                    rest = f"{base} AS {stage.name}" if stage.name else base
+                    new_lines = replace(instruction, flags=(), rest=rest).format_lines()
+                elif number not in needed_stages:
+                    new_lines = [""] * len(instruction.lines)
+                elif (changed := resolver.rewrite_flags(instruction, number)) != instruction:
+                    new_lines = changed.format_lines()
+                else:
+                    continue
+                lines[instruction.line - 1 : instruction.line - 1 + len(new_lines)] = new_lines
+        return "\n".join(lines)
+
+    def _list_needed_instructions(self) -> list[Instruction]:
+        numbers = {number for platform in PLATFORMS for number in _Resolver(self, platform).list_needed_stages()}
+        return [instruction for number in sorted(numbers) for instruction in self.stages[number].instructions]
+
+
+class _Resolver:
+    """Finds out what the names in `FROM`, `--from` and `--mount` mean on one platform."""
+
+    def __init__(self, file: Dockerfile, platform: str, names: Mapping[str, str] = MappingProxyType({})) -> None:
+        self._file = file
+        self._names = names
+        system, self._architecture, variant = (*platform.split("/"), "")[:3]
+        facts = {"PLATFORM": platform, "OS": system, "ARCH": self._architecture, "VARIANT": variant}
+        self._variables = {f"{side}{name}": value for side in ("BUILD", "TARGET") for name, value in facts.items()}
+        arguments = dict(file.arguments)
+        for word in (word for instruction in file.preamble for word in WORD.findall(instruction.rest)):
+            name, equals, default = word.partition("=")
+            if name in arguments or equals:
+                self._variables[name] = arguments.get(name, expand_word(default, self._variables))
+
+    def resolve(self, word: str, stage: int) -> int | str:
+        """Return the number of the stage before `stage` that the word names, or else the image's name."""
+        name = expand_word(word, self._variables)
+        earlier = enumerate(self._file.stages[:stage])
+        return next((number for number, other in earlier if name and name.lower() in (other.name, str(number))), name)
+
+    def list_sources(self, stage: int) -> Iterator[tuple[Instruction, int | str]]:
+        for instruction in self._file.stages[stage].instructions:
+            words = [_read_base(instruction)] if instruction.keyword == "FROM" else instruction.read_flags("from")
+            words += [mount["from"] for mount in instruction.list_mounts() if "from" in mount]
+            yield from ((instruction, self.resolve(word, stage)) for word in words)
+
+    def list_needed_stages(self) -> list[int]:
+        needed = {self._file.target}
+        for number in range(self._file.target, -1, -1):
+            if number in needed:
+                needed.update(source for _, source in self.list_sources(number) if isinstance(source, int))
+        return sorted(needed)
+
+    def check_platform(self, instruction: Instruction) -> None:
+        for written in instruction.read_flags("platform"):
+            platform = expand_word(written, self._variables).replace("aarch64", "arm64").replace("x86_64", "amd64")
+            if platform not in ("", "linux") and self._architecture not in platform.split("/"):
+                problem = f"this stage is for {platform}, but the Pis need {self._architecture}"
+                raise _make_error(self._file.name, instruction.line, problem, "Delete --platform")
+
+    def spell_source(self, word: str, stage: int) -> str:
+        source = self.resolve(word, stage)
+        if isinstance(source, int):
+            return self._file.stages[source].name or str(source)
+        reference = source if source == SCRATCH else expand_image_reference(source)
+        return self._names.get(reference, reference)
+
+    def rewrite_flags(self, instruction: Instruction, stage: int) -> Instruction:
+        """Podman 4.3 needs the `type` of a mount, and needs it first."""
+        flags = []
+        for flag in _drop_needless_flags(instruction).flags:
+            alone = replace(instruction, flags=(flag,))
+            if sources := alone.read_flags("from"):
+                flags.append(f"--from={self.spell_source(sources[0], stage)}")
+            elif mounts := alone.list_mounts():
+                mount = mounts[0] | ({"from": self.spell_source(mounts[0]["from"], stage)} if "from" in mounts[0] else {})
+                options = ",".join(f"{key}={value}" if value else key for key, value in mount.items())
+                flags.append(f'--mount="{options}"' if " " in options else f"--mount={options}")
+            else:
+                flags.append(flag)
+        return replace(instruction, flags=tuple(flags))
+
+
+def _read_base(instruction: Instruction) -> str:
+    return next(iter(WORD.findall(instruction.rest)), "")
+
+
+def _drop_needless_flags(instruction: Instruction) -> Instruction:
+    return replace(instruction, flags=tuple(flag for flag in instruction.flags if not NEEDLESS_FLAG.fullmatch(flag)))
+
+
+def parse_dockerfile(text: str, name: str, arguments: tuple[tuple[str, str], ...] = (), target: str = "") -> Dockerfile:
+    """Raises InventoryError if the text has no stage, or none with the name `target`."""
+    text = re.sub(r"\r+$", "", text, flags=re.MULTILINE)
+    groups: list[list[Instruction]] = [[]]
+    for instruction in split_instructions(text):
+        if instruction.keyword == "FROM":
+            groups.append([])
+        elif len(groups) == 1 and instruction.keyword != "ARG":
+            raise _make_error(name, instruction.line, "only ARG may come before the first FROM", "Begin with FROM IMAGE")
+        groups[-1].append(instruction)
+    stages = tuple(Stage(_read_stage_name(group[0], name), tuple(group)) for group in groups[1:])
+    names = [stage.name for stage in stages]
+    if not stages:
+        raise _make_error(name, None, "it has no FROM", "Begin with FROM IMAGE")
+    if target and target not in names:
+        fix = suggest_option(target, [name for name in names if name]) if any(names) else "Delete target in the Compose file"
+        raise _make_error(name, None, f"it has no stage {quote_value(target)}", fix)
+    return Dockerfile(name, text, tuple(groups[0]), stages, names.index(target) if target else len(stages) - 1, arguments)
+
+
+def _read_stage_name(instruction: Instruction, source: str) -> str:
+    match WORD.findall(instruction.rest.lower()):
+        case [_]:
+            return ""
+        case [_, "as", name]:
+            return str(name)
+    raise _make_error(source, instruction.line, "this FROM is not valid", "Use FROM IMAGE or FROM IMAGE AS NAME")
+
+
+def _make_error(source: str, line: int | None, problem: str, fix: str) -> InventoryError:
+    return InventoryError([Mistake(source, line, "", problem, fix)])
