@@ -16,6 +16,7 @@ from picluster.core.model.services import Service
 from picluster.core.timed_commands import TimedCommand
 from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
+from picluster.inventory.images.builds import Build
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.images.late_saving import LateSaving
 from picluster.inventory.service_spec import ServiceSpec
@@ -121,6 +122,7 @@ class AppSource:
     """Patterns of the directories that are left out of its containers' layers."""
     late_savings: tuple[tuple[str, LateSaving], ...] = ()
     """What its programs hold in memory, by their services in the Compose file."""
+    builds: tuple[Build, ...] = ()
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""
@@ -130,6 +132,11 @@ class AppSource:
 def apps_of(inventory: Inventory) -> dict[str, AppSource]:
     """Return the inventory's `[apps.NAME]` sections by name, with what was read from their Compose files."""
     return {app.name: app for app in inventory.settings if isinstance(app, AppSource)}
+
+
+def builds_of(inventory: Inventory) -> dict[str, Build]:
+    """Return how to build each image that comes from source, by the image's name."""
+    return {build.image: build for app in apps_of(inventory).values() for build in app.builds}
 
 
 def list_disposable_paths(inventory: Inventory, service: Service) -> tuple[str, ...]:

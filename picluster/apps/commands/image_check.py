@@ -14,6 +14,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.apps import services_named
 from picluster.inventory.files import read_images_beside
+from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.survival import list_possible_hosts
 from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.image import ARCHITECTURES, Reference
@@ -80,7 +81,8 @@ class ImageCheck:
         """An image that `up` has pinned may come from the cache or a node, whatever its registry has by now."""
         parts = zip(app.imported.names, app.imported.services, strict=True)
         images = dict.fromkeys(draft.image for part, draft in parts if part not in skipped_parts)
-        return [image for image in images if expand_image_reference(image) not in self._pinned_images]
+        pulled_images = (image for image in images if not is_built_image(image))
+        return [image for image in pulled_images if expand_image_reference(image) not in self._pinned_images]
 
     def _list_obstacles(self, app: PlannedApp, images: Sequence[str]) -> Iterator[str]:
         for image in images:

@@ -549,6 +549,7 @@ def _build_app_source(
         optional_files=project.summarize_optional_files(imported),
         disposable=draft.disposable,
         late_savings=tuple(list_late_savings(project, imported, overrides)),
+        builds=imported.builds,
     )
 
 

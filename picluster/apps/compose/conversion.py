@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Mapping, Sequence
 
+from picluster.apps.build_keys import read_builds
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.document import Document
 from picluster.apps.compose.draft import (
@@ -29,15 +30,16 @@ from picluster.apps.compose.network import (
     read_networks,
 )
 from picluster.apps.compose.section import ConversionNotes, Section
-from picluster.apps.compose.service import read_service
+from picluster.apps.compose.service import ADD_AS_APP, read_service
 from picluster.apps.compose.shared_folders import add_image_volumes, add_volumes_from, merge_nested_volumes
-from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_containers, read_unbuilt_middlewares
+from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_containers
 from picluster.apps.compose.start_order import read_dependencies
 from picluster.apps.database_files import find_database_files
 from picluster.apps.routes.route import LabelledContainer
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
+from picluster.inventory.images.builds import Build
 from picluster.inventory.value_reader import quote_value
 from picluster.runtime.places import GATEWAY
 from picluster.services.containers.podman_command import format_podman_options
@@ -87,6 +89,7 @@ class ConvertedProject:
     """The texts of all `files` of its services."""
     data_sources: frozenset[str]
     """The paths beside the Compose file that become a part of a volume."""
+    builds: tuple[Build, ...]
 
 
 def convert_document(
@@ -115,10 +118,12 @@ def convert_document(
     _read_declared_files(top, stack)
     read_networks(top, services, stack)
     read_dependencies(all_services, services, stack)
+    builds = read_builds(services, stack)
+    built_images = {service: build.image for build in builds for service in build.services}
     drafts = []
     for name, section in services.items():
         draft = ServiceDraft(stack.service_names[name])
-        read_service(name, section, draft, stack)
+        read_service(name, section, draft, stack, built_images.get(draft.name, ""))
         add_hosts(name, section, draft, stack)
         note_docker_addresses(section, draft, stack)
         _report_unprintable_option(section, draft, notes)
@@ -127,7 +132,6 @@ def convert_document(
     _complete_mounts(services, by_name, stack)
     join_networks(by_name, stack)
     labelled = read_labelled_containers(services, by_name, stack)
-    labelled += tuple(read_unbuilt_middlewares({name: keys for name, keys in all_services.items() if name not in services}))
     _bind_ports_to_floating_address(drafts, target)
     top.report_unread_keys({})
     notes.raise_if_any()
@@ -155,6 +159,7 @@ def convert_document(
         stack.exports,
         stack.file_texts | stack.copies,
         frozenset(stack.data_sources),
+        builds,
     )
 
 
@@ -237,15 +242,11 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
     """
     notes = stack.notes
     network = section.read_text("network_mode") or ""
-    has_image = "image" in section or name in stack.target.part_images
+    has_image = "image" in section or name in stack.target.part_images or (stack.target.is_app and "build" in section)
     active_profiles = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
     if not has_image and "build" in section:
-        fix = f"Build it for the Pis' architecture, push it to a registry, and set image: REGISTRY/{name}:1 here"
-        if stack.target.is_app:
-            fix += ". Or use the one that Docker built: picluster services add --from USER@HOST"
-        notes.add_unsupported(
-            section.path_of("build"), f"{name} is skipped: picluster does not build images", fix, Weight.DOES_NOT_WORK
-        )
+        problem = f"{name} is skipped: only the images of apps are built"
+        notes.add_unsupported(section.path_of("build"), problem, ADD_AS_APP, Weight.DOES_NOT_WORK)
     elif not has_image:
         notes.add_mistake(section.path, "it has no image", "Add image: with the name of an image")
     elif (profiles := section.read_texts("profiles")) and not {"*", *profiles} & active_profiles:
@@ -321,4 +322,4 @@ def _read_declared_files(top: Section, stack: Stack) -> None:
                     section.path_of("external"), "it exists only in Swarm", "Set file: to the path of a file"
                 )
             section.skip("name", "labels")
-            stack.declared_files[kind][name] = DeclaredFile(section.read_text("file") or "", content)
+            stack.declared_files[kind][name] = DeclaredFile(section.read_text("file") or "", content, variable or "")

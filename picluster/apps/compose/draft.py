@@ -38,6 +38,12 @@ class ProjectFiles(Protocol):
     def is_file(self, path: str) -> bool | None:
         """Return True for a file, False for a folder, and None if nothing has that name."""
 
+    def locate_source(self, path: str) -> str:
+        """Return the absolute path on this computer of something that a build reads."""
+
+    def has_source(self, path: str) -> bool:
+        """Return whether this computer has that file. Unlike `is_file`, it never fetches one from a Docker host."""
+
     def is_only_fetched(self, path: str) -> bool:
         """Return whether a file outside the project's folder has come from another machine, and is not at that path here."""
 
@@ -144,6 +150,8 @@ class DeclaredFile:
     file: str
     """The path relative to the Compose file; empty if the Compose file itself has the content."""
     content: str = ""
+    variable: str = ""
+    """The variable that `content` comes from."""
 
 
 @dataclass(slots=True)

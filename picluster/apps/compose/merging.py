@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
+from picluster.apps.build_keys import REMOTE_CONTEXT
 from picluster.apps.compose.document import PROJECT_VARIABLE, Document, Replacement
 from picluster.apps.compose.draft import normalize_project_name
 from picluster.apps.compose.variables import interpolate_variables
@@ -240,7 +241,10 @@ def _merge_values(base: Any, override: Any, path: KeyPath) -> Any:
     base = base.value if isinstance(base, Replacement) else base
     if override is None:
         return base
-    if key in MERGED_BY_NAME and len(path) == 3:
+    if path[2:] == ("build",) and key:
+        base = _spell_out_build(base)
+        override = _spell_out_build(override)
+    if (key in MERGED_BY_NAME and len(path) == 3) or (key in ("args", "labels") and path[2:-1] == ("build",)):
         base = convert_to_mapping(base)
         override = convert_to_mapping(override)
     if isinstance(base, dict) and isinstance(override, dict):
@@ -255,6 +259,10 @@ def _merge_values(base: Any, override: Any, path: KeyPath) -> Any:
         return override
     entries = [*_convert_to_list(base), *_convert_to_list(override)]
     return list({_compute_merge_key(entry, by_target=key in MERGED_BY_TARGET): entry for entry in entries}.values())
+
+
+def _spell_out_build(value: Any) -> Any:
+    return {"context": value} if isinstance(value, str) else value
 
 
 def remove_services(document: Document, names: Collection[str]) -> Document:
@@ -310,7 +318,7 @@ def _rebase_paths(content: Content, folder: str) -> Content:
 
 
 def _rebase_service_paths(service: Any, folder: str) -> Any:
-    """Return the service with `folder` put before the relative paths of its `volumes` and `env_file`."""
+    """Return the service with `folder` put before the relative paths of its `volumes`, `env_file` and `build`."""
 
     def rebase_mount(entry: Any) -> Any:
         if isinstance(entry, str) and entry.startswith("."):
@@ -329,7 +337,18 @@ def _rebase_service_paths(service: Any, folder: str) -> Any:
             rebased_service[key] = Replacement([change(entry) for entry in _convert_to_list(value.value)])
         elif value is not None:
             rebased_service[key] = [change(entry) for entry in _convert_to_list(value)]
+    build = service.get("build")
+    if isinstance(build, Replacement):
+        rebased_service["build"] = Replacement(_rebase_build(build.value, folder))
+    elif build is not None:
+        rebased_service["build"] = _rebase_build(build, folder)
     return rebased_service
+
+
+def _rebase_build(build: Any, folder: str) -> Any:
+    if not isinstance(build := _spell_out_build(build), dict) or REMOTE_CONTEXT.match(str(build.get("context"))):
+        return build
+    return _rebase_key({"context": "."} | build, "context", folder)
 
 
 def _rebase_key(entry: Any, key: str, folder: str) -> Any:

@@ -122,6 +122,12 @@ class ProjectFolder:
         if content.strip():
             self.filled_names.add(posixpath.normpath(path))
 
+    def locate_source(self, path: str) -> str:
+        return os.path.normpath(ProjectFolder(self.path.resolve()).resolve_path(path))
+
+    def has_source(self, path: str) -> bool:
+        return os.path.isfile(self.locate_source(path))  # noqa: PTH113  it accepts folders that may not be entered
+
     def is_only_fetched(self, path: str) -> bool:
         return self.resolve_path(path).is_relative_to(self.path / OUTSIDE) and not (self.path / path).exists()
 

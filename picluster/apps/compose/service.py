@@ -7,6 +7,7 @@ import stat
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
 
+from picluster.apps.build_keys import BUILDING_POLICIES, has_owner
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
 from picluster.apps.compose.durations_and_modes import parse_file_mode
@@ -37,7 +38,6 @@ from picluster.core.model.containers import (
     NetworkMode,
     PodmanOption,
 )
-from picluster.inventory.apps import Weight
 from picluster.inventory.survival import is_database_without_storage
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.image_facts import read_image_facts
@@ -63,6 +63,7 @@ UNNEEDED_KEYS = (
     *("attach", "develop", "links", "profiles", "device_cgroup_rules"),
 )
 """The keys that need no setting here. `expose` is among them since services reach each other at all ports."""
+ADD_AS_APP = "Add this Compose file with picluster services add"
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
@@ -104,14 +105,16 @@ def _unescape(text: str) -> str:
     return re.sub(r"\\(.)", lambda escape: ESCAPES.get(escape[1], escape[1]), text, flags=re.DOTALL)
 
 
-def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
+def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack, built_image: str) -> None:
     """Fill the draft from all keys of one Compose service, and note those that are not carried over.
 
     Its secret files and configs are planned in `stack`, and invalid values are noted as mistakes. `volumes_from` is left for
-    later.
+    later. `built_image` is empty unless `up` builds its image.
     """
-    draft.container = Container(stack.target.part_images.get(name, section.read_text("image") or ""))
-    _note_local_image(name, section, draft, stack)
+    written_image = section.read_text("image") or ""
+    draft.container = Container(stack.target.part_images.get(name) or built_image or written_image)
+    if not built_image:
+        _note_local_image(name, section, draft, stack)
     if not IMAGE.fullmatch(draft.image):
         section.notes.add_mistake(
             section.path_of("image"), f"{quote_value(draft.image)} is not a valid image name", 'Use a name such as "redis:8"'
@@ -149,26 +152,22 @@ def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
 
 
 def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
-    """Note an image that Compose would build, or take only from the machine itself, unless `up` has found it."""
+    """Note an image that is not built here, and that no registry may have, unless `up` has found it."""
     is_built = "build" in section
     section.skip("build")
     policy = section.peek().read_text("pull_policy")
-    has_owner = "/" in draft.image and not draft.image.startswith("localhost/")
     is_found = name in stack.target.part_images or expand_image_reference(draft.image) in stack.target.images
-    if is_found or (has_owner and policy == "always"):
+    if is_found or "@" in draft.image or (has_owner(draft.image) and policy not in (None, *BUILDING_POLICIES)):
         section.mark_unneeded("build")
-    elif is_built or policy == "never":
-        fix = "Build it for the Pis' architecture and push it"
-        if not has_owner:
-            fix += f" as REGISTRY/{name}:1. Set image to that name"
-        elif policy not in ("build", "never"):  # Compose too builds it only if the pull fails
-            fix = "If no registry has it for the Pis' architecture, build and push it"
-        section.notes.add_unsupported(
-            section.path_of("build" if is_built else "pull_policy"),
-            f"picluster does not build images, so {draft.image} must be in a registry",
-            fix,
-            Weight.DOES_NOT_WORK if is_built and not has_owner else None,
-        )
+    elif is_built and stack.target.is_app:
+        problem = f"{draft.image} cannot be built from the files here, so it must be in a registry"
+        section.notes.add_difference(section.path_of("build"), problem, "To build it instead, set pull_policy: build")
+    elif is_built:
+        problem = f"only the images of apps are built, so {draft.image} must be in a registry"
+        section.notes.add_unsupported(section.path_of("build"), problem, ADD_AS_APP)
+    elif policy == "never":
+        problem = f"the Pis cannot use the images of this computer, so {draft.image} must be in a registry"
+        section.notes.add_unsupported(section.path_of("pull_policy"), problem, "Push it, or add build: with its source")
 
 
 def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:

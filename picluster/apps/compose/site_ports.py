@@ -41,14 +41,6 @@ def read_labelled_containers(
     return tuple(containers)
 
 
-def read_unbuilt_middlewares(sections: Mapping[str, Section]) -> Iterator[LabelledContainer]:
-    """Yield the services that are left out until their image is built, with only the middlewares that others may use."""
-    for name, section in sections.items():
-        labels = section.peek().read_pairs("labels") if "build" in section else {}
-        if middlewares := {key: value or "" for key, value in labels.items() if key.startswith("traefik.http.middlewares.")}:
-            yield LabelledContainer("", name, name, middlewares)
-
-
 def find_subnet(section: object) -> IPv4Network | IPv6Network | None:
     """Return the subnet that the section `[network]` names, if it is valid."""
     subnet = section.get("subnet") if isinstance(section, dict) else None

@@ -80,7 +80,7 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
         ("news: {image: a, ports: ['127.0.0.1:80:80']}", "✓ news can fail over"),
         ("news: {image: a, volumes: ['/home/pi:/data']}", "! news does not survive a dead Pi: /home/pi is local to"),
         ("news: {image: a, ports: [80], volumes: ['/opt/a.db:/a.db']}", "! news does not survive a dead Pi: /opt/a.db"),
-        ("app: {build: .}, db: {image: a, volumes: ['/root:/d']}", "! news does not work on these Pis: app is skipped"),
+        ("app: {build: .}, db: {image: a, volumes: ['/root:/d']}", "! news does not work on these Pis: app cannot be built"),
     ],
 )
 def test_the_last_line_follows_from_the_heaviest_note(desk, capsys, services, begins):

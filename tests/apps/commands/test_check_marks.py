@@ -44,7 +44,7 @@ def add(desk, capsys):
 @pytest.mark.parametrize(
     ("keys", "more", "mark", "words"),
     [
-        ("image: my_bot, build: ., ports: [80]", "", "!", "my_bot must be in a registry"),
+        ("image: my_bot, build: ., ports: [80]", "", "!", "cannot be built because Dockerfile does not exist"),
         (f"{WEB}, volumes: ['/run/podman/podman.sock:/var/run/docker.sock']", "", "✓", "has /run/podman/podman.sock"),
         (f"{WEB}, volumes: ['/var/run/tailscale/tailscaled.sock:/ts.sock']", "", "✓", "has /var/run/tailscale/"),
         ("image: socket-proxy, ports: [2375], volumes: ['/run/docker.sock:/s']", "", "!", "only forwards Docker's socket"),
@@ -74,8 +74,7 @@ def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsy
 @pytest.mark.parametrize(
     ("keys", "more", "note"),
     [
-        ("image: me/bot, build: ., ports: [80]", "", "If no registry has it"),
-        ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "me/bot must be in a registry. Build it"),
+        ("image: me/bot, build: ., ports: [80]", "", "me/bot cannot be built from the files here"),
         (f"{WEB}, pull_policy: never", "", "so a must be in a registry"),
         (f"{WEB}, pid: host", "", "only its own processes"),
         (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "do not have /var/lib/docker"),

@@ -58,7 +58,7 @@ def add(tmp_path, monkeypatch, capsys):
         ),
         ("a: {image: dns, ports: ['10.1.1.1:53:53/udp']}", "", 0, "from other machines, remove 10.1.1.1", "sites"),
         ("a: {image: links}", "", 0, "no port open to your network", "proxy"),
-        ("a: {build: ., networks: [proxy]}", PROXY, 2, "--from", "do not resolve"),
+        ("a: {build: ., networks: [proxy]}", PROXY, 0, "Dockerfile does not exist", "do not resolve"),
         (f"a: {{image: pad, {WEB}, env_file: /opt/none/pad.env}}", "", 2, "use only its file name", "next to"),
     ],
 )

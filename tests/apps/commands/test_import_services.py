@@ -56,7 +56,7 @@ def test_a_folder_is_imported_with_its_files_and_passwords(home, capsys):
     assert stat.S_IMODE(secret.stat().st_mode) == 0o600
     said = "".join(capsys.readouterr())
     assert "sesame" not in said + home.read_text()
-    assert "! ../blog/compose.yml:7: services.web.build: picluster does not build images" in said
+    assert "! ../blog/compose.yml:7: services.web.build: only the images of apps are built" in said
     assert "./html  → /srv/blog-html" in said
     assert "picluster ssh pi2 -- " in said
 

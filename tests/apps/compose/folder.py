@@ -1,5 +1,6 @@
 """A compose file with its neighbours, all in memory."""
 
+import posixpath
 import tomllib
 
 from picluster.apps.compose.conversion import convert_document
@@ -29,6 +30,12 @@ class Folder:
 
     def is_file(self, path):
         return True if path in self.files else False if f"{path}/" in self.files else None
+
+    def locate_source(self, path):
+        return posixpath.normpath(posixpath.join("/compose", path))
+
+    def has_source(self, path):
+        return posixpath.normpath(path) in self.files
 
     def is_only_fetched(self, _path):
         return False

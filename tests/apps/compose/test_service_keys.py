@@ -100,7 +100,7 @@ def test_a_health_check_asks_the_same_from_the_node(test, check):
 @pytest.mark.parametrize(
     ("keys", "says"),
     [
-        ("build: .", "4: services.app.build: picluster does not build images"),
+        ("build: .", "4: services.app.build: only the images of apps are built"),
         (
             "volumes: [/var/run/docker.sock:/var/run/docker.sock]",
             "4: services.app.volumes.0: nodes run Podman and have no Docker socket",

@@ -75,7 +75,7 @@ def test_names_and_addresses_that_are_taken_are_not_used_again():
 @pytest.mark.parametrize(
     ("keys", "says"),
     [
-        ("build: ./other", "other is skipped: picluster does not build images"),
+        ("build: ./other", "other is skipped: only the images of apps are built"),
         ("image: a\n    profiles: [debug]", "other is skipped: Compose starts it only with --profile"),
         ("image: a\n    network_mode: container:vpn", "other is skipped: it uses the network of a container"),
     ],

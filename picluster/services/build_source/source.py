@@ -1,0 +1,83 @@
+"""The input of a build, and the digest that tells whether it has changed.
+
+Git on Windows checks the same source out with other line ends and without modes. So a digest has two halves,
+`PORTABLE-SYSTEM-EXACT`. The first ignores these differences. The second counts only between systems of one kind, where
+`chmod +x` is an edit.
+"""
+
+from __future__ import annotations
+
+import enum
+import hashlib
+import json
+import re
+import stat
+from collections.abc import Sequence
+
+from picluster.core.frozen import frozen_dataclass
+from picluster.errors import PiclusterError
+from picluster.inventory.images.builds import Build
+from picluster.services.build_source.dockerfile import Dockerfile
+
+BY_PRODUCTS = re.compile(r"(?:^|/)(\.git|__pycache__|\.DS_Store|Thumbs\.db)(?:/|$)")
+"""They differ between copies of one source. They are sent, as with Docker, but count only if the Dockerfile names them."""
+MEANINGFUL_BITS = stat.S_IXUSR | stat.S_IROTH
+"""The others depend on the umask."""
+
+
+class MissingSourceError(PiclusterError):
+    """This computer lacks the context or the Dockerfile of a build."""
+
+
+class EntryKind(enum.StrEnum):
+    FILE = "file"
+    FOLDER = "folder"
+    LINK = "link"
+
+
+@frozen_dataclass
+class Entry:
+    """One thing in a build's context, as the Pi gets it."""
+
+    path: str
+    """Relative to the context, with `/`."""
+    kind: EntryKind
+    mode: int
+    size: int = 0
+    sha256: str = ""
+    link: str = ""
+    """The target of a symbolic link."""
+    portable_sha256: str = ""
+    """The hash of the content, without carriage returns if it is text."""
+
+
+@frozen_dataclass
+class Source:
+    build: Build
+    dockerfile: Dockerfile
+    entries: tuple[Entry, ...]
+    """What the Dockerfile uses of the context. A folder comes before its content."""
+    digest: str
+    """Compare it with `is_same_input`."""
+    is_whole_context: bool
+
+
+def compute_digest(build: Build, dockerfile: Dockerfile, entries: Sequence[Entry], *, has_modes: bool) -> str:
+    """Neither the image's name, nor the source's place, nor the value of a secret is part of it."""
+    named = " ".join(dockerfile.list_context_paths() or ())
+    counted = [entry for entry in entries if not (match := BY_PRODUCTS.search(entry.path)) or match[1] in named]
+    settings = (dockerfile.text, build.arguments, build.target, build.labels, build.network)
+    secrets = sorted(secret.name for secret in build.secrets)
+    portable = _hash((settings, secrets, [(one.path, one.kind, one.portable_sha256, one.link) for one in counted]))
+    exact = _hash([(one.sha256, one.mode & MEANINGFUL_BITS) for one in counted if one.kind is not EntryKind.LINK])
+    return f"{portable}-{'posix' if has_modes else 'windows'}-{exact}"
+
+
+def _hash(value: object) -> str:
+    return hashlib.sha256(json.dumps(value).encode()).hexdigest()[:32]
+
+
+def is_same_input(first_digest: str, second_digest: str) -> bool:
+    first = first_digest.split("-")
+    second = second_digest.split("-")
+    return first == second or (len(first) == len(second) and first[0] == second[0] and first[1:2] != second[1:2])

@@ -1,0 +1,263 @@
+"""Reads the source of a build from this computer's disk."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import stat
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.text_encoding import decode
+from picluster.core.portable.atomic import write_atomically
+from picluster.core.portable.host import WINDOWS
+from picluster.core.portable.node_files import convert_text_for_linux, is_executable
+from picluster.core.system.user_cache import locate_cache
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory.images.builds import Build
+from picluster.services.build_source.dockerfile import Dockerfile, parse_dockerfile
+from picluster.services.build_source.ignore_rules import WILDCARD, IgnoreRules, PathPattern, parse_ignore_file
+from picluster.services.build_source.source import Entry, EntryKind, MissingSourceError, Source, compute_digest
+
+PIECE_BYTES = 1 << 20
+"""Only a file that fits into one piece may be a text whose line ends are converted."""
+RECENT_NS = 3_000_000_000
+"""A file that has changed so recently may change again without a new timestamp: FAT counts in steps of two seconds."""
+CLUSTER_SUFFIXES = (".toml", ".secrets", ".images", ".images.json", ".key")
+"""The endings of a cluster's own files, which have the name of its inventory."""
+
+
+def read_source(build: Build, inventory: Path) -> Source:
+    """Raises MissingSourceError, or PiclusterError if a file is unreadable or has a mistake."""
+    if build.refusals:
+        raise InventoryError(build.refusals)
+    context = Path(build.context)
+    for path in (context, Path(build.dockerfile or context)):
+        if not os.path.exists(path):  # noqa: PTH110  it accepts folders that may not be entered
+            raise MissingSourceError(
+                f"{build.app} cannot be built because {path} does not exist. Put its source there, or correct build in "
+                "its Compose file"
+            )
+    try:
+        text = _read_text(Path(build.dockerfile)) if build.dockerfile else build.inline
+        name = build.dockerfile or f"dockerfile_inline of {build.services[0]}"
+        dockerfile = parse_dockerfile(text, name, build.arguments, build.target)
+        has_modes = not WINDOWS and not (build.dockerfile and _has_all_permissions(Path(build.dockerfile)))
+        patterns = _choose_patterns(dockerfile, context)
+        hashes = _FileHashes(build)
+        walk = _Walk(_read_ignore_rules(build), patterns, _list_private_paths(build, inventory))
+        entries = tuple(_describe_entry(path, item, hashes, has_modes=has_modes) for path, item in walk.run(context))
+    except OSError as error:
+        raise _explain_unreadable(build, error) from error
+    hashes.save()
+    digest = compute_digest(build, dockerfile, entries, has_modes=has_modes)
+    return Source(build, dockerfile, entries, digest, patterns is None)
+
+
+def read_content(source: Source, entry: Entry) -> Iterator[bytes]:
+    """Yield the bytes to send for a file. Raises PiclusterError, at the latest at the end, if the file has changed."""
+    path = Path(source.build.context, entry.path)
+    digest = hashlib.sha256()
+    size = 0
+    try:
+        for piece in _read_pieces(path, source.build):
+            digest.update(piece)
+            size += len(piece)
+            if size > entry.size:
+                break
+            yield piece
+    except OSError as error:
+        raise _explain_unreadable(source.build, error) from error
+    if digest.hexdigest() != entry.sha256:
+        with suppress(OSError, RuntimeError):  # in case that the cache was wrong
+            _locate_hashes(source.build).unlink()
+        raise PiclusterError(f"{path} has changed since the plan was made. Run this again")
+
+
+def read_secrets(build: Build) -> dict[str, bytes]:
+    """Return the values of the build's secrets by their IDs. Raises PiclusterError if one is missing."""
+    values = {}
+    for secret in build.secrets:
+        problem = f"{build.app} cannot be built without its secret {secret.name}"
+        if not secret.file and not secret.value:
+            fix = f"Add a line {secret.variable}=… to its .env file" if secret.variable else "Set its file or environment"
+            raise PiclusterError(f"{problem}. {fix}")
+        try:
+            content = Path(secret.file).read_bytes() if secret.file else secret.value.encode()
+        except OSError as error:
+            raise PiclusterError(f"{problem}: {secret.file} cannot be read: {error.strerror}") from error
+        values[secret.name] = convert_text_for_linux(content)
+    return values
+
+
+def _explain_unreadable(build: Build, error: OSError) -> PiclusterError:
+    return PiclusterError(
+        f"{build.app} cannot be built because {error.filename} cannot be read: {error.strerror}. If the build does not "
+        f"need it, add it to {Path(build.context, '.dockerignore')}"
+    )
+
+
+def _has_all_permissions(path: Path) -> bool:
+    """So it is on a disk of Windows, seen from WSL."""
+    return stat.S_IMODE(path.stat().st_mode) == 0o777
+
+
+def _read_text(path: Path) -> str:
+    return decode(path.read_bytes(), str(path), lenient=True).text
+
+
+def _list_ignore_files(build: Build) -> list[Path]:
+    """The first that exists counts."""
+    return [*([Path(f"{build.dockerfile}.dockerignore")] if build.dockerfile else ()), Path(build.context, ".dockerignore")]
+
+
+def _read_ignore_rules(build: Build) -> IgnoreRules:
+    file = next(filter(os.path.lexists, _list_ignore_files(build)), None)
+    return parse_ignore_file(_read_text(file), str(file)) if file else IgnoreRules()
+
+
+def _choose_patterns(dockerfile: Dockerfile, context: Path) -> list[PathPattern] | None:
+    """Return the patterns of what is needed, or None for everything. A symbolic link may lead anywhere in the context."""
+    paths = dockerfile.list_context_paths()
+    try:
+        patterns = [PathPattern(f"/{path}") for path in paths or ()]
+    except ValueError:
+        return None
+    for pattern in patterns:
+        parts = pattern.text.split("/")
+        if pattern.text == "." or "**" in pattern.text:
+            return None
+        for beginning in ("/".join(parts[:length]) for length in range(1, len(parts) + 1)):
+            matches = context.glob(beginning.replace("[^", "[!")) if WILDCARD.search(beginning) else [context / beginning]
+            if any(map(os.path.islink, matches)):
+                return None
+    return None if paths is None else patterns
+
+
+def _list_private_paths(build: Build, inventory: Path) -> set[str]:
+    """Return the real paths of what is never sent, and of the links that lead to it."""
+    files = [file.with_suffix(suffix) for file in (inventory, inventory.resolve()) for suffix in CLUSTER_SUFFIXES]
+    files += [inventory, *(Path(secret.file) for secret in build.secrets if secret.file)]
+    with suppress(RuntimeError):  # there is no home
+        files.append(locate_cache(""))
+    places = (place for file in files for place in (file.resolve(), file.parent.resolve() / file.name))
+    return set(map(os.path.normcase, places))
+
+
+class _Walk:
+    """Lists a context without following symbolic links. Sockets, pipes and devices are left out."""
+
+    def __init__(self, rules: IgnoreRules, patterns: Sequence[PathPattern] | None, private_paths: set[str]) -> None:
+        self._rules = rules
+        self._patterns = patterns
+        self._private_paths = private_paths
+
+    def run(self, context: Path) -> list[tuple[str, os.DirEntry[str]]]:
+        top = context.resolve()
+        if any(os.path.normcase(folder) in self._private_paths for folder in (top, *top.parents)):
+            raise PiclusterError(f"{context} is among picluster's own files, so it cannot be a build's context. Move it")
+        return self._list_folder(str(top), "")
+
+    def _list_folder(self, folder: str, prefix: str) -> list[tuple[str, os.DirEntry[str]]]:
+        with os.scandir(folder) as scan:
+            items = sorted(scan, key=lambda item: item.name)
+        cluster_files = _list_cluster_files(items)
+        found = []
+        for item in items:
+            if item.name in cluster_files or os.path.normcase(item.path) in self._private_paths:
+                continue
+            path = prefix + item.name
+            is_used = self._patterns is None or any(pattern.match(path) for pattern in self._patterns)
+            is_ignored = self._rules.is_ignored(path)
+            if not item.is_dir(follow_symlinks=False):
+                if is_used and not is_ignored and (item.is_symlink() or item.is_file()):
+                    found.append((path, item))
+                continue
+            may_be_used = is_used or any(pattern.may_match_below(path) for pattern in self._patterns or ())
+            may_be_kept = not is_ignored or self._rules.may_keep_below(path)
+            content = self._list_folder(item.path, f"{path}/") if may_be_used and may_be_kept else []
+            if content or (is_used and not is_ignored):
+                found += [(path, item), *content]
+        return found
+
+
+def _list_cluster_files(items: Sequence[os.DirEntry[str]]) -> set[str]:
+    """Return the names of the files of any cluster in a folder, which is known by its key."""
+    secrets = (item for item in items if item.name.endswith(".secrets") and Path(item, "cluster.key").exists())
+    return {item.name.removesuffix(".secrets") + suffix for item in secrets for suffix in CLUSTER_SUFFIXES}
+
+
+def _describe_entry(path: str, item: os.DirEntry[str], hashes: _FileHashes, *, has_modes: bool) -> Entry:
+    if item.is_symlink():
+        target = os.readlink(item)  # noqa: PTH115  it keeps the spelling
+        return Entry(path, EntryKind.LINK, 0o777, link=target.replace(os.sep, "/"))
+    status = item.stat()
+    if item.is_dir():
+        return Entry(path, EntryKind.FOLDER, stat.S_IMODE(status.st_mode) if has_modes else 0o755)
+    size, sha256, portable_sha256, is_program = hashes.look_up(path, status)
+    mode = stat.S_IMODE(status.st_mode) if has_modes else 0o755 if is_program else 0o644
+    return Entry(path, EntryKind.FILE, mode, size, sha256, portable_sha256=portable_sha256)
+
+
+def _read_pieces(path: Path, build: Build) -> Iterator[bytes]:
+    """A script with CRLF cannot start on Linux, so it is converted. So are the Dockerfile and its ignore file."""
+    with path.open("rb") as file:
+        piece = file.read(PIECE_BYTES)
+        if len(piece) < PIECE_BYTES:
+            is_recipe = str(path) == build.dockerfile or path.name.endswith(".dockerignore")
+            piece = convert_text_for_linux(piece, from_windows=is_recipe)
+        while piece:
+            yield piece
+            piece = file.read(PIECE_BYTES)
+
+
+def _locate_hashes(build: Build) -> Path:
+    name = hashlib.sha256(json.dumps([build.context, build.dockerfile, build.image]).encode()).hexdigest()[:16]
+    return locate_cache("build-sources") / f"{name}.json"
+
+
+class _FileHashes:
+    """Remembers the hashes of a context's files in the user's cache, so that an unchanged file is not read again."""
+
+    def __init__(self, build: Build) -> None:
+        self._build = build
+        self._began_ns = time.time_ns()
+        self._stored: dict[str, str] = {}
+        self._current: dict[str, str] = {}
+        with suppress(OSError, ValueError, TypeError, RuntimeError):
+            self._stored = dict(json.loads(_locate_hashes(build).read_bytes()))
+
+    def look_up(self, path: str, status: os.stat_result) -> tuple[int, str, str, bool]:
+        """Return the size, the hash, the portable hash, and whether the content is that of a program."""
+        key = f"{path} {status.st_mtime_ns} {status.st_ctime_ns} {status.st_size} {status.st_ino}"
+        facts = str(self._stored.get(key)).split()
+        if len(facts) != 4 or not facts[0].isdecimal():
+            facts = self._compute(path)
+        if max(status.st_mtime_ns, status.st_ctime_ns) < self._began_ns - RECENT_NS:
+            self._current[key] = " ".join(facts)
+        return int(facts[0]), facts[1], facts[2], facts[3] == "program"
+
+    def _compute(self, path: str) -> list[str]:
+        pieces = _read_pieces(Path(self._build.context, path), self._build)
+        first = next(pieces, b"")
+        size = len(first)
+        exact = hashlib.sha256(first)
+        is_text = b"\0" not in first
+        portable = hashlib.sha256(first.replace(b"\r", b"")) if is_text else exact
+        for piece in pieces:
+            size += len(piece)
+            exact.update(piece)
+            if is_text:
+                portable.update(piece.replace(b"\r", b""))
+        kind = "program" if is_executable(first, 0, from_windows=True) else "data"
+        return [str(size), exact.hexdigest(), portable.hexdigest(), kind]
+
+    def save(self) -> None:
+        if self._current != self._stored:
+            with suppress(OSError, RuntimeError):  # without a writable home, each run reads the files
+                file = _locate_hashes(self._build)
+                file.parent.mkdir(parents=True, exist_ok=True)
+                write_atomically(file, json.dumps(self._current).encode(), 0o600)
