@@ -15,6 +15,7 @@ from typing import Protocol
 from picluster.agent.clients.agents import Agents, bring_address
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
+from picluster.backup.relocation import BackupMove, copy_backups
 from picluster.controller.edits.empty_starts import BackupHistory, refuse_empty_start
 from picluster.controller.edits.findings import describe_stopped_services, join_unique_names
 from picluster.controller.edits.folder_needs import FolderNeeds
@@ -36,11 +37,12 @@ from picluster.controller.edits.requests import (
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
 from picluster.controller.migrations import fit_to_installed
+from picluster.controller.protection.edit_costs import describe_edit_costs, find_backup_move
 from picluster.core.app_marks import AppPlace
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.errors import ControlError, PiclusterError, ProvisionError
+from picluster.errors import BackupError, ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running_services
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
@@ -108,6 +110,7 @@ class EditGuard:
     notes: NodeNotes | None = None
     """The writer of the nodes' notes. It is None unless a review has judged the edit and accepted it."""
     _now: EditSituation | None = None
+    _backup_move: BackupMove | None = None
     _stopped: tuple[str, ...] = ()
     _stop: OwnedStop | None = None
     _freed: Sequence[str] = ()
@@ -124,6 +127,7 @@ class EditGuard:
         """
         self.verdict = EditVerdict()
         self._now = None
+        self._backup_move = None
         self.notes = None
         if only and not PARTS & {*only}:
             return plan
@@ -161,12 +165,15 @@ class EditGuard:
             self.notes = NodeNotes(
                 self._now, planned, lambda names: self._fetch_holdings(names)[0], self._run_step, self.who
             )
-            return Plan(nodes, (*self.verdict.notices, *dict.fromkeys(self.notes.describe_missing_data())))
+            self._backup_move = find_backup_move(self.pool, self._now)
+            dead = [node.node for node in nodes if node.node not in answered]
+            costs = describe_edit_costs(self._now, dead, self._backup_move)
+            return Plan(nodes, (*self.verdict.notices, *dict.fromkeys(self.notes.describe_missing_data()), *costs))
         refusals = tuple(explain_unmeasured_folders(self._now, refusal) for refusal in self.verdict.refusals)
         return Plan(tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in nodes), (), refusals)
 
     def begin(self) -> bool:
-        """Write the nodes' notes on data and awaited apps, stop the services that the edit affects, and move their data.
+        """Copy backups that move, write the nodes' notes, stop the services that the edit affects, and move their data.
 
         Returns whether the edit holds services on any node until `end`; notes alone do not count. Nothing is done if
         `review` has not judged the edit, or has refused it. Raises ProvisionError. The stopped services are remembered,
@@ -176,6 +183,8 @@ class EditGuard:
         verdict = self.verdict
         if situation is None or verdict.refusals:
             return False
+        if self._backup_move:
+            copy_backups(self.pool, self.inventory, self._backup_move)
         if any(is_edited(self.inventory, holdings) and holdings.inventory for holdings in situation.seen.values()):
             self._recheck_verdict(situation)  # a service may have moved while the user read the plan
         if self.history:
@@ -222,6 +231,19 @@ class EditGuard:
         `ready` names the nodes that got their changes. New services that count as stopped are started too. Those that only
         waited for the voters are restarted in any case.
         """
+        return (*self._end_edit(ready), *self._copy_late_backups())
+
+    def _copy_late_backups(self) -> tuple[str, ...]:
+        """Copy what nodes have stored at the old place before they got the plan. Returns what went wrong."""
+        move = self._backup_move
+        try:
+            if move:
+                copy_backups(self.pool, self.inventory, move)
+        except BackupError:
+            return ("a backup that was made during this run may not have been copied. Make a new one: picluster backup",)
+        return ()
+
+    def _end_edit(self, ready: Collection[str]) -> tuple[str, ...]:
         if self._now is not None and not self.verdict.refusals:
             self._record_settings()  # an update that was undone has pinned its earlier image again
         if self._freed:

@@ -1,4 +1,4 @@
-"""Judges what an edit does to services: where they run, which folders they see, and their backups."""
+"""Judges what an edit does to services: where they run, and which folders they see."""
 
 from __future__ import annotations
 
@@ -252,22 +252,3 @@ def _find_obstacle(situation: EditSituation, service: Service, node: str) -> str
     } or {((), 0)}
     is_unknown = node not in situation.changeable and (service.devices, service.memory_mb) not in hardware
     return "it is excluded from this run" if is_unknown else ""
-
-
-def judge_backups(situation: EditSituation) -> Iterator[Notice]:
-    """Yield a notice for each edit by which backups end, go to another place, or keep fewer versions."""
-    new = situation.asked.backup
-    for old in (inventory.backup for _, inventory in situation.list_inventories() if inventory.backup):
-        if new is None or new.to != old.to:
-            change = "backups stop" if new is None else f"backups start over in {new.to}"
-            yield Notice(
-                f"{change}. Existing versions stay in {old.to}; to restore them, set that location in [backup] again"
-            )
-        if new is None:
-            continue
-        if old.also and new.also != old.also:
-            yield Notice(f"{old.also} no longer receives backups. Existing versions stay there")
-        if omitted := [name for name in new.without if name not in old.without]:
-            yield Notice(f"{join_unique_names(omitted)} will no longer be backed up")
-        if fewer := [key for key in ("days", "weeks", "months") if getattr(new, key) < getattr(old, key)]:
-            yield Notice(f"the next backup deletes older versions because fewer {join_unique_names(fewer)} are kept")

@@ -33,7 +33,7 @@ from picluster.controller.edits.neighbours import describe_moved_neighbours
 from picluster.controller.edits.old_addresses import judge_old_addresses
 from picluster.controller.edits.outdated_copies import UPDATE_ADVICE
 from picluster.controller.edits.renames import map_mounted_folders, match_edited_services
-from picluster.controller.edits.service_rules import judge_backups, judge_services
+from picluster.controller.edits.service_rules import judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import LOCAL_DATA, Volume
@@ -142,13 +142,12 @@ def _refuse_outdated_copy(situation: EditSituation) -> Refusal | None:
 
 
 def _apply_rules(situation: EditSituation) -> Iterator[Finding]:
-    """Yield the findings of the rules for apps that Docker has, volumes, services and backups."""
+    """Yield the findings of the rules for apps that Docker has, volumes and services."""
     successors = match_edited_services(situation)
     yield from judge_absent_apps(situation, successors)
     yield from refuse_external_volumes(situation, successors)
     yield from judge_volumes(situation, successors)
     yield from judge_services(situation, successors)
-    yield from judge_backups(situation)
 
 
 def _is_half_switched(situation: EditSituation, journal: Journal) -> bool:

@@ -10,8 +10,9 @@ import os
 import shutil
 import threading
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, cached_property
 
+from picluster.backup.places import REPOSITORY
 from picluster.controller.edits.guard import EditGuard
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView, ServiceNodeView, ServiceView
@@ -23,6 +24,7 @@ from picluster.provision.remote.edits import carry, holdings
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from tests.controller.shells import Heard, agents_of
+from tests.support.local_shell import LocalShell
 
 NAMES = ("pi1", "pi2", "pi3")
 PLACE = "/var/lib/picluster-volumes"
@@ -88,6 +90,10 @@ class Pi:
         for folder in ("/run", "/etc/picluster", "/disks/A", "/disks/B", PLACE):
             self.at(folder).mkdir(parents=True)
 
+    @cached_property
+    def shell(self):
+        return LocalShell(self.root)
+
     def at(self, path):
         return self.node.locate(path)
 
@@ -123,8 +129,13 @@ class Pi:
     def ask(self, *words, **_):
         return {"findfs": str(self.at(f"/disks/{words[1].rpartition('-')[2]}"))}[words[0]]
 
+    def feed(self, *arguments):
+        return self.shell.feed(*arguments)
+
     def run(self, *words, **_):
         match words:
+            case (line, emit) if REPOSITORY in line and callable(emit):
+                return self.shell.run(line, emit)
             case ("du", *_):
                 return ["4\t."]
             case ("systemctl", "stop", unit) if self.running and self.running[0].unit == unit:

@@ -241,7 +241,7 @@ def test_what_an_earlier_version_has_left_in_two_files_is_for_the_owner_to_choos
 def test_changes_of_backups_are_announced(house_with):
     house = house_with(App(more='[backup]\nto = "pi3"'))
     assert "existing backups keep the name app" in applied(house, service="journal")
-    assert "stay in pi3" in applied(house, more='[backup]\nto = "pi2"')
+    assert "the backups move from pi3 to pi2" in applied(house, more='[backup]\nto = "pi2"')
     assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
     assert "journal will no longer be backed up" in applied(
         house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]'
@@ -249,6 +249,23 @@ def test_changes_of_backups_are_announced(house_with):
     applied(house, more='[backup]\nto = "pi2"\nalso = "/mnt/usb"')
     assert "/mnt/usb no longer receives backups" in applied(house, more='[backup]\nto = "pi2"')
     assert "backups stop" in applied(house, more="")
+
+
+@pytest.mark.parametrize("is_off", [False, True])
+def test_backups_follow_their_new_place_at_once_or_when_their_pi_is_back(house_with, is_off):
+    house = house_with(App(more='[backup]\nto = "pi3"'))
+    old, new = (house.pis[name].shell.repository for name in ("pi3", "pi2"))
+    names = ("config", f"keys/{'a' * 64}", f"snapshots/{'b' * 64}")
+    for name in names:
+        (old / name).parent.mkdir(parents=True, exist_ok=True)
+        (old / name).write_text(name)
+    house.power("pi3", on=not is_off)
+    notices = applied(house, more='[backup]\nto = "pi2"')
+    assert ("! backups start over in pi2. Existing versions stay in pi3" in notices, new.exists()) == (is_off, not is_off)
+    house.power("pi3", on=True)
+    assert ("the backups move" in applied(house)) == is_off
+    assert [(new / name).read_text() for name in names] == [*names] == [(old / name).read_text() for name in names]
+    assert applied(house) == ""
 
 
 def test_a_failed_copy_is_undone(house_with):

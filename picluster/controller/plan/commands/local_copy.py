@@ -33,6 +33,7 @@ from picluster.controller.edits.outdated_copies import (
 )
 from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.node_material import prepare_material
+from picluster.controller.protection.edit_costs import refuse_unplanned_backup_edit
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.private_values import LAYER, format_values
@@ -40,7 +41,7 @@ from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.files import read_for_nodes
-from picluster.inventory.stored import StoredInventory
+from picluster.inventory.stored import StoredInventory, read_installed
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send_quietly
@@ -159,7 +160,7 @@ class _FolderWithoutFiles:
 
 def guard_push(session: Session, text: bytes, nodes: Sequence[Node]) -> None:
     """Record that the nodes get the inventory `text` and the cluster key without `up`. Raises ProvisionError instead if that
-    would undo what was applied from another copy, or if no node answers."""
+    would undo what was applied from another copy or give up backups, or if no node answers."""
     outcomes = send_quietly(session.pool, nodes, GetHoldings(), ANSWER_S)
     if outcomes and not any(outcome.ok for outcome in outcomes.values()):
         failures = {name: str(outcome.failure) for name, outcome in outcomes.items()}
@@ -169,6 +170,8 @@ def guard_push(session: Session, text: bytes, nodes: Sequence[Node]) -> None:
     copy = folder.read()
     if reason := copy.describe_undoing(copy.choose_newest(on_nodes.values())):
         raise ProvisionError(f"{reason}. {UPDATE_ADVICE}")
+    holdings = (outcome.value for outcome in outcomes.values() if outcome.value)
+    refuse_unplanned_backup_edit(holdings, read_installed(text.decode(errors="replace")))
     record_settings(folder, on_nodes, [node for node in nodes if node.name in on_nodes], session.pool, identify_controller())
 
 

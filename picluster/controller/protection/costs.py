@@ -1,0 +1,207 @@
+"""Compares two inventories by what the cluster survives, for plans to say before their question. Pure."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Iterable, Iterator
+
+from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.containers import Volume
+from picluster.core.model.inventory import Inventory, Role
+from picluster.core.model.services import Service
+from picluster.core.texts.amounts import join_with_and, spell_count
+from picluster.inventory.survival import is_attached_device, list_needed_paths, list_possible_hosts
+
+
+class CostCode(enum.Enum):
+    FEWER_FAILURES = enum.auto()
+    """The cluster survives fewer dead Pis, or the subject does."""
+    ONE_COPY = enum.auto()
+    NO_COPY = enum.auto()
+    BACKUPS_LOST = enum.auto()
+    """Existing versions are out of reach, or no new ones are made."""
+    BACKUPS_BESIDE_DATA = enum.auto()
+
+
+@frozen_dataclass
+class Cost:
+    code: CostCode
+    subject: str
+    """An app, an address or a place of backups; empty for the whole cluster."""
+    text: str
+    """A sentence, in which `{}` stands for the subject."""
+
+
+def list_costs(
+    before: Inventory,
+    after: Inventory,
+    *,
+    dead: Collection[str] = (),
+    stopped: Collection[str] = (),
+    moves_backups: bool = False,
+) -> list[Cost]:
+    """Return the protection that `after` lacks, both for good and as long as the `dead` nodes are off.
+
+    The `stopped` nodes get new cards, and are off until then. With `moves_backups`, the first repository takes its versions
+    along. An app that is removed is no cost.
+    """
+    costs: dict[tuple[CostCode, str], Cost] = {}
+    # A node that is stopped was either off already, or counts in the comparison with the dead ones.
+    for off in [{*dead}] if stopped else [set(), {*dead}]:
+        off_after = off | {*stopped}
+        away = [name for name in after.node_names if name in off_after]
+        condition = f"until {join_with_and(away)} {'is' if len(away) == 1 else 'are'} back, " if away else ""
+        for cost in (*_compare_failures(before, off, after, off_after), *_compare_copies(before, off, after, off_after)):
+            costs.setdefault((cost.code, cost.subject), Cost(cost.code, cost.subject, condition + cost.text))
+    return [*costs.values(), *_compare_backups(before, after, stopped, moves_backups=moves_backups)]
+
+
+def describe_costs(costs: Iterable[Cost]) -> list[str]:
+    """Return a line for each cost. Apps with the same cost share one."""
+    subjects: dict[str, list[str]] = {}
+    for cost in costs:
+        subjects.setdefault(cost.text, []).append(cost.subject)
+    return [f"! {text.replace('{}', join_with_and(names), 1)}" for text, names in subjects.items()]
+
+
+def advise_on_voters(inventory: Inventory, dead: Collection[str] = ()) -> str:
+    """Return what is wrong with an even number of voters, and the cure; or an empty string."""
+    count = len(inventory.configuration.electorate)
+    if count % 2:
+        return ""
+    problem = (
+        "with two voters, all apps stop if either fails" if count == 2 else f"{count} voters are no safer than {count - 1}"
+    )
+    return f"{problem}. {_advise_on_next_voter(inventory, dead)}"
+
+
+def _advise_on_next_voter(inventory: Inventory, dead: Collection[str]) -> str:
+    voters = inventory.configuration.voters
+    spare = next((node for node in inventory.nodes if node.name not in (*voters, *dead) and node.role is Role.MEMBER), None)
+    if spare:
+        return f"Give {spare.name} a vote: picluster node add {spare.name} --voter"
+    return "Add a Pi with picluster node add NAME --voter, or a NAS with picluster node add NAME --witness"
+
+
+# ── failures ────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _count_spare_votes(inventory: Inventory, off: Collection[str]) -> int:
+    """The result is negative without a majority."""
+    configuration = inventory.configuration
+    return len(configuration.electorate - {*off}) - configuration.majority
+
+
+def _find_hosts(inventory: Inventory, off: Collection[str]) -> dict[str, tuple[list[str], bool]]:
+    """Return the nodes that can run each app, or hold each address without one, and whether that needs a majority."""
+    hosts: dict[str, tuple[list[str], bool]] = {}
+    for service in inventory.services:
+        names, needs_votes = hosts.get(service.app_name, (list(inventory.node_names), False))
+        possible = list_possible_hosts(inventory, service)
+        names = [name for name in names if name in possible and name not in off]
+        hosts[service.app_name] = (names, needs_votes or bool(service.address))
+    for floating in inventory.configuration.addresses:
+        if not inventory.services_of(floating.name):
+            hosts.setdefault(floating.name, ([name for name in floating.candidate_names if name not in off], True))
+    return hosts
+
+
+def _list_tied_apps(inventory: Inventory) -> set[str]:
+    """These run only where their device is plugged in."""
+    return {one.app_name for one in inventory.services if any(map(is_attached_device, list_needed_paths(one)))}
+
+
+def _compare_failures(before: Inventory, off: set[str], after: Inventory, off_after: set[str]) -> Iterator[Cost]:
+    spare_before = _count_spare_votes(before, off)
+    spare = _count_spare_votes(after, off_after)
+    if spare < spare_before:
+        text = "the voters have no majority, so all apps stop" if spare < 0 else f"the cluster {_describe_survival(spare)}"
+        if spare == 0 and not off_after & after.configuration.electorate and len(after.nodes) > 1:
+            text += f", so failover is off. {_advise_on_next_voter(after, off_after)}"
+        yield Cost(CostCode.FEWER_FAILURES, "", text)
+    earlier_hosts = _find_hosts(before, off)
+    tied_before = _list_tied_apps(before)
+    tied = _list_tied_apps(after)
+    for name, (hosts, needs_votes) in _find_hosts(after, off_after).items():
+        if name not in earlier_hosts or name in tied_before:
+            continue
+        # Apps that outlive the majority anyway are compared only up to it, or up to one failure.
+        limit = min(spare_before, spare) if needs_votes else max(1, min(spare_before, spare))
+        survived = min(len(earlier_hosts[name][0]) - 1, limit)
+        if len(hosts) - 1 < survived:
+            effect = f"only {join_with_and(hosts)} can run {{}}" if hosts else "no Pi can run {}"
+            yield Cost(
+                CostCode.FEWER_FAILURES, name, f"{effect}, which {_describe_survival(len(hosts) - 1)}" if hosts else effect
+            )
+        elif name in tied and survived > 0:
+            yield Cost(CostCode.FEWER_FAILURES, name, "{} can run only where the attached device is, and cannot fail over")
+
+
+def _describe_survival(count: int) -> str:
+    return f"survives only {spell_count(count)} failed Pi{'s' * (count > 1)}" if count else "cannot survive a failed Pi"
+
+
+# ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _pair_volumes(before: Inventory, after: Inventory) -> Iterator[tuple[Service, Volume, Service, Volume]]:
+    """Yield each volume that keeps its data, with a service that uses it: first as they were, then as they will be."""
+    earlier = {volume.name: (service, volume) for service in before.services for volume in service.volumes}
+    for service in after.services:
+        of_service = [volume for one in before.services if one.name == service.name for volume in one.volumes]
+        names = {volume.name for volume in service.volumes}
+        renamed = [volume.name for volume in of_service if volume.name not in names]
+        for volume in service.volumes:
+            possible_names = (volume.name, volume.was) if volume.was is not None else (volume.name, *renamed)
+            if old := next((earlier[name] for name in possible_names if name in earlier), None):
+                yield (*old, service, volume)
+
+
+def _compare_copies(before: Inventory, off: set[str], after: Inventory, off_after: set[str]) -> Iterator[Cost]:
+    for _, old, service, new in _pair_volumes(before, after):
+        count = len({*old.nodes} - off) if old.is_copied else 0
+        left = [name for name in new.nodes if name not in off_after]
+        if count and not left:
+            yield Cost(CostCode.NO_COPY, service.app_name, "no running Pi has the data of {}")
+        elif count > 1 and (len(left) == 1 or not new.is_copied):
+            place = f", on {left[0]}" if len(left) == 1 else ""
+            yield Cost(CostCode.ONE_COPY, service.app_name, f"the data of {{}} has only one copy{place}")
+
+
+# ── backups ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _compare_backups(before: Inventory, after: Inventory, gone: Collection[str], *, moves_backups: bool) -> Iterator[Cost]:
+    old = before.backup
+    new = after.backup
+    if old is None:
+        return
+    for place in old.places:
+        is_lost = place == old.node and (place in gone or after.node(place) is None)
+        if (moves_backups and place == old.to) or (new and place in new.places and not is_lost):
+            continue
+        if is_lost:
+            text = f"the backups on {place} are lost"
+            if new is None:
+                text += ", and backups stop"
+            elif new.to == place:
+                text += ". Afterwards, run: picluster backup --new-repository"
+        else:
+            change = f"backups start over in {new.to}" if new and place == old.to else f"{place} no longer receives backups"
+            text = f"{change if new else 'backups stop'}. Existing versions stay in {place}, where restore does not look"
+        yield Cost(CostCode.BACKUPS_LOST, place, text)
+    if new is None:
+        return
+    pairs = [pair for pair in _pair_volumes(before, after) if pair[0].name not in old.without]
+    for name in dict.fromkeys(service.app_name for _, _, service, _ in pairs if service.name in new.without):
+        yield Cost(CostCode.BACKUPS_LOST, name, "{} will no longer be backed up")
+    if fewer := [key for key in ("days", "weeks", "months") if getattr(new, key) < getattr(old, key)]:
+        text = f"the next backup deletes older versions because fewer {join_with_and(fewer)} are kept"
+        yield Cost(CostCode.BACKUPS_LOST, "", text)
+    beside = (
+        service.app_name
+        for _, was, service, volume in pairs
+        if volume.nodes == new.places and was.nodes != old.places and service.name not in new.without
+    )
+    for name in dict.fromkeys(beside):
+        yield Cost(CostCode.BACKUPS_BESIDE_DATA, name, f"the data of {{}} and its only backups are both on {new.to}")
