@@ -19,7 +19,7 @@ from picluster.core.texts.services import describe_stop
 _STATE_MESSAGES = {
     NodeState.STANDBY: (Severity.INFO, "is on standby"),
     NodeState.DEGRADED: (Severity.WARNING, "is unfit: {note}"),
-    NodeState.NO_QUORUM: (Severity.BAD, "cannot reach a majority of the voters"),
+    NodeState.NO_QUORUM: (Severity.BAD, "cannot reach a majority"),
     NodeState.LEFT: (Severity.INFO, "was stopped"),
     NodeState.SILENT: (Severity.BAD, "fell silent: no power, no network, or hung"),
 }
@@ -112,11 +112,11 @@ class SnapshotDiff:
         quorum = snapshot.quorum
         if quorum.is_held == self._quorum or arriving:
             return
-        count = f"{len(quorum.alive)} of {len(quorum.voters)} voters online, {quorum.needed} needed"
+        count = f"{len(quorum.alive)} of {len(quorum.voters)} votes, {quorum.needed} needed"
         yield (
-            ClusterChange(Severity.INFO, f"quorum restored: {count}")
+            ClusterChange(Severity.INFO, f"majority restored: {count}")
             if quorum.is_held
-            else ClusterChange(Severity.BAD, f"no quorum: {count}")
+            else ClusterChange(Severity.BAD, f"no majority: {count}")
         )
 
     def _describe_service_changes(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[ClusterChange]:

@@ -137,7 +137,7 @@ def _check_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition
             silence = "does not answer" if node.heard_s is None else f"has been silent for {format_duration(node.heard_s)}"
             yield build(f"{name} {silence}{note}", "Check its power and network cable", since_s=node.heard_s)
         case ConditionKind.NODE_CUT_OFF:
-            yield build(f"{name} cannot reach a majority of the voters{note}", explained=not snapshot.quorum.is_held)
+            yield build(f"{name} cannot reach a majority{note}", explained=not snapshot.quorum.is_held)
         case ConditionKind.NODE_LEFT:
             yield build(f"{name} has left: it was shut down, or its agent was stopped", since_s=node.heard_s)
         case ConditionKind.NODE_STARTING:

@@ -263,7 +263,7 @@ def test_nothing_happened() -> None:
         (changed("pi2", standby=True), well(), "pi2 is healthy again"),
         (well(), changed("pi2", fit=False, reasons=reasons_in("eth0 has no link")), "pi2 is unfit: eth0 has no link"),
         (well(), changed("pi2", fit=False), "pi2 is unfit: no reason given"),
-        (well(), changed("pi2", hearings=()), "pi2 cannot reach a majority of the voters"),
+        (well(), changed("pi2", hearings=()), "pi2 cannot reach a majority"),
     ],
 )
 def test_a_change_of_state_is_one_sentence(before: Testimonies, after: Testimonies, text: str) -> None:
@@ -291,9 +291,9 @@ def test_a_long_outage_is_told_in_seconds() -> None:
 
 
 def test_quorum_lost_and_found() -> None:
-    lost = "no quorum: 1 of 3 voters online, 2 needed"
+    lost = "no majority: 1 of 3 votes, 2 needed"
     assert lost in story(well(), silent("pi2", "nas"))
-    assert "quorum restored: 3 of 3 voters online, 2 needed" in story(well(), silent("pi2", "nas"), well())
+    assert "majority restored: 3 of 3 votes, 2 needed" in story(well(), silent("pi2", "nas"), well())
 
 
 def test_who_arrives_late_takes_what_it_finds_for_granted() -> None:

@@ -70,7 +70,7 @@ KINDS = {
         (pi3(**SILENT), BAD, DEGRADED, "pi3 does not answer. Check its power and network cable."),
         (pi3(**SILENT, heard_s=20), BAD, DEGRADED, "pi3 has been silent for 20 s. Check its power and network cable."),
     ],
-    ConditionKind.NODE_CUT_OFF: [(pi3(**CUT_OFF), BAD, DEGRADED, "pi3 cannot reach a majority of the voters")],
+    ConditionKind.NODE_CUT_OFF: [(pi3(**CUT_OFF), BAD, DEGRADED, "pi3 cannot reach a majority")],
     ConditionKind.NODE_LEFT: [(pi3(state=NodeState.LEFT), WARNING, DEGRADED, "it was shut down, or its agent was stopped")],
     ConditionKind.NODE_STARTING: [(pi3(state=NodeState.STARTING), INFO, DEGRADED, "pi3 is starting")],
     ConditionKind.NODE_STANDBY: [(pi3(state=NodeState.STANDBY), WARNING, DEGRADED, "To end it: picluster active pi3")],
