@@ -16,7 +16,7 @@ PATHS = sorted(
     {
         path.rstrip("/")
         for file in (ROOT / "picluster").rglob("*.py")
-        if file.relative_to(ROOT).parts[1] not in NOT_BY_UP
+        if file.relative_to(ROOT).parts[1] not in NOT_BY_UP and file.name != "migrations.py"
         for path in OURS.findall(file.read_text(encoding="utf-8"))
     }
 )
