@@ -109,6 +109,7 @@ COVERED = {
     "provision/test_upgrades": "provision/software services/updates volumes backup",
     "reach/test_undone_port": "services/witness services/updates",
     "reach/test_who_reaches_what": "runtime services/links apps/compose sites",
+    "reach/test_secrets": "apps/compose services/containers controller/plan",
     "reach/test_site_outage": "sites notifications",
     "reach/test_who_gets_in": "apps/recipes services/firewall monitoring/web sites",
     "reach/test_witness": "services/witness sites",
