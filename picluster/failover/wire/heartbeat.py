@@ -33,6 +33,8 @@ from picluster.failover.wire.vitals import read_vitals, write_vitals
 _HEARTBEAT = struct.Struct("!BBIQQ")
 _HELD = struct.Struct("!IQQBB")
 _HEARING = struct.Struct("!QIIB")
+_AGE_IN_SECONDS = 1 << 31
+"""The field of a hearing's age is full after 71 minutes. Then that of the round trip has this bit and the age in seconds."""
 _FIT = 1
 _STANDBY = 2
 _LEAVING = 4
@@ -113,6 +115,8 @@ def _write_hearing(hearing: Hearing) -> bytes:
         raise ValueError(f"a loss of {hearing.loss_percent} % is more than 100 %")
     age_us = min(hearing.age_us, _MOST_U32)
     round_trip_us = min(hearing.round_trip_us, _MOST_U32)
+    if hearing.age_us > _MOST_U32:
+        round_trip_us = min(_AGE_IN_SECONDS + hearing.age_us // 1_000_000, _MOST_U32)
     return _HEARING.pack(hearing.sequence, age_us, round_trip_us, hearing.loss_percent) + write_name(hearing.node)
 
 
@@ -222,5 +226,8 @@ def _read_hearings(body: bytes, offset: int) -> tuple[list[Hearing], int]:
         node, offset = read_name(body, offset + _HEARING.size)
         if loss_percent > 100:
             raise make_malformed_error(f"a loss of {loss_percent} %")
+        if age_us == _MOST_U32 and (long_age_us := (round_trip_us - _AGE_IN_SECONDS) * 1_000_000) > age_us:
+            age_us = long_age_us
+            round_trip_us = 0
         hearings.append(Hearing(node, sequence, age_us, loss_percent, round_trip_us))
     return hearings, offset

@@ -206,8 +206,8 @@ def test_a_note_may_quote_anything() -> None:
     assert note_after_the_wire("no link:\n\x1b[31meth0\udcff") == "no link:  [31meth0?"
 
 
-def test_a_long_silence_is_told_as_71_minutes() -> None:
+def test_a_long_silence_is_told_in_seconds_in_place_of_the_round_trip() -> None:
     sent = envelope(heartbeat(hearings=(Hearing("pi2", 1, 1 << 40, 100, 1 << 33),)))
     message = CODEC.decode(CODEC.encode(sent)).message
     assert isinstance(message, Heartbeat)
-    assert message.hearings == (Hearing("pi2", 1, 2**32 - 1, 100, 2**32 - 1),)
+    assert message.hearings == (Hearing("pi2", 1, (1 << 40) // 10**6 * 10**6, 100, 0),)

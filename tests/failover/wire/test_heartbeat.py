@@ -57,6 +57,12 @@ def test_as_many_hearings_are_told_as_fit() -> None:
         assert CODEC.encode(CODEC.decode(datagram)) == datagram
 
 
+@pytest.mark.parametrize("age_s", [0, 4_294, 4_295, 86_400, 400 * 86_400])
+def test_a_silence_of_any_length_keeps_its_age(age_s: int) -> None:
+    beat = heartbeat(hearings=(replace(hear("pi2"), age_us=age_s * 1_000_000),))
+    assert after_the_wire(beat).hearings[0].age_us == age_s * 1_000_000
+
+
 def test_no_length_is_one_byte_too_long() -> None:
     hearings = tuple(hear(f"pi{number:02}") for number in range(100))
     holds = tuple(hold(f"web{number:02}") for number in range(100))
