@@ -20,6 +20,7 @@ class Topic(enum.Enum):
     SERVICE = "service"
     ADDRESS = "address"
     FAILOVER = "failover"
+    LOST = "lost"
     REHEARSAL = "rehearsal"
     VOLUME = "volume"
     DAMAGE = "damage"

@@ -30,6 +30,7 @@ from picluster.notifications.rules.outage_alerts import (
     Outages,
     describe_protection,
     find_apps_with_successor,
+    list_lost_nodes,
     make_no_agent_alert,
 )
 from picluster.notifications.rules.peers import SETTLING_S, Peers
@@ -376,6 +377,8 @@ class Notifier:
             announcer.announce()
             for alert, layer_id in upkeep_alerts.list_fresh_layers(snapshot) if snapshot else ():
                 announcer.announce_once(alert, layer_id)
+            for alert, outage in list_lost_nodes(snapshot, announcer.ledger) if snapshot else ():
+                announcer.announce_once(alert, outage)
         if not moment.has_majority:
             new_ids = {message.id for message in announcer.ledger.messages} - {
                 message.id for message in self.ledger.messages

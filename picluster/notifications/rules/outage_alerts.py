@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import Condition, ConditionKind
+from picluster.core.conditions.lost_nodes import advise_on_lost_node
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.services import RECOVER_COMMAND
@@ -77,6 +78,18 @@ def _conditions_by_app(snapshot: ClusterSnapshot, *kinds: ConditionKind) -> dict
 def make_no_agent_alert(node: str) -> Alert:
     advice = "See why: picluster logs"
     return Alert(Topic.MAJORITY.key(), f"The agent on {node} is not running", NO_AGENT_S, Severity.BAD, advice=advice)
+
+
+def list_lost_nodes(snapshot: ClusterSnapshot, ledger: Ledger) -> Iterator[tuple[Alert, str]]:
+    """Yield an alert for each node that a spare one could replace by now, and a name for this outage of it."""
+    for node in absent_nodes(snapshot):
+        outage = ledger.entry(Topic.NODE.key(node.name))
+        if outage.is_open and (fix := advise_on_lost_node(node, snapshot)):
+            title = f"{node.name} has been down for a day"
+            yield (
+                Alert(Topic.LOST.key(node.name), title, 0.0, Severity.WARNING, advice=": ".join(fix)),
+                f"{outage.since_s:.0f}",
+            )
 
 
 class Outages:
