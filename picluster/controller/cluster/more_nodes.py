@@ -1,4 +1,4 @@
-"""Lets apps run on a Pi that their `nodes` do not list yet, for `move --balance`. Pure."""
+"""Lets apps run on a Pi that their `nodes` do not list yet, for `move`. Pure."""
 
 from __future__ import annotations
 

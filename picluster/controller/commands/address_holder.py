@@ -1,22 +1,29 @@
-"""Reaches the agent that holds a floating address, over SSH."""
+"""Reaches the agent that holds a floating address, over SSH, and lets further nodes hold it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.remote_agent import ask_agent_in_session
+from picluster.controller.cluster.more_nodes import list_further_nodes
+from picluster.core.balance import PlannedMove
+from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
+from picluster.core.console.dialogue import confirm
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import RunMode
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of, services_named
-from picluster.provision.commands.console import choose_watcher
-from picluster.provision.commands.ssh_session import open_session
+from picluster.provision.commands.ssh_session import Session
+
+REPORT_S = 30.0
+"""How long a node may take to report an app that it has just got. The move then sends it the data."""
 
 
 def find_address(path: Path, inventory: Inventory, name: str) -> str:
@@ -29,26 +36,55 @@ def find_address(path: Path, inventory: Inventory, name: str) -> str:
     raise PiclusterError(f"there is no floating address {name} in {path}")
 
 
-def refuse_unlisted_node(inventory: Inventory, address: str, node: str) -> None:
-    """Raise PiclusterError with the key to edit if the address is an app's own, and the node is not in the app's `nodes`."""
+def is_addition_needed(inventory: Inventory, address: str, node: str) -> bool:
+    """Tell whether the node lacks only a place in the `nodes` of the address's apps.
+
+    Raises PiclusterError with the key to edit if the address is an app's own, and the node would need more than that.
+    """
+    if node in list_further_nodes(inventory, address):
+        return True
     floating = inventory.configuration.find_address(address)
     if floating and address in apps_of(inventory) and inventory.node(node) and node not in floating.candidate_names:
         raise PiclusterError(
             f"{address} may run only on {join_with_and(floating.candidate_names)}. "
             f"Add {node} to `nodes` in [apps.{address}], and run picluster up"
         )
+    return False
 
 
-@contextmanager
-def connect_to_holder(
-    inventory_path: Path, inventory: Inventory, name: str
-) -> Iterator[Callable[[Mapping[str, str]], dict[str, Any]]]:
-    """Log in to the nodes, and yield a function that sends a request to the agent that holds the floating address `name`.
-    Raises PiclusterError if the address has no holder."""
-    with open_session(inventory_path, inventory, choose_watcher(inventory.nodes)) as session:
-        cluster = Cluster(session.pool, inventory)
-        holder = cluster.fetch_health().holders[name]
-        if holder is None:
-            silent = "".join(f"\n  {line}" for line in describe_failures_by_reason(cluster.silent_nodes))
-            raise PiclusterError(f"{name} has no holder, according to the reachable agents{silent}")
-        yield partial(ask_agent_in_session, session, holder)
+def offer_node(session: Session, address: str, node: str, *, yes: bool) -> bool | None:
+    """Ask, and add the node to the `nodes` that the address's apps need. Raises PiclusterError.
+
+    Returns whether all Pis have the change, or None if the user declines.
+    """
+    cluster = Cluster(session.pool, session.inventory)
+    snapshot = cluster.fetch_snapshot()
+    if not any(view.name == node and view.state in (NodeState.READY, NodeState.HOLDER) for view in snapshot.nodes):
+        raise PiclusterError(f"{node} is not ready to take an app, so nothing was changed. See picluster status")
+    services = session.inventory.services_of(address, RunMode.ONCE)
+    apps = tuple(dict.fromkeys(service.app_name for service in services))
+    replica = ", and give it a replica of the data" * any(service.volumes for service in services)
+    session.watcher.clear_display()
+    if not confirm(f"Add {node} to the `nodes` of {join_with_and(apps)} in {session.path}{replica}?", yes=yes):
+        return None
+    from picluster.controller.cluster.commands.unused_nodes import use_more_nodes  # noqa: PLC0415  this loads all of `up`
+
+    is_complete = use_more_nodes(session, [PlannedMove(address, apps, "", node, 0)])
+
+    def is_ready(current: ClusterSnapshot) -> bool:
+        fitnesses = (judge_fitness(view, node) for view in current.services if view.address == address)
+        return not {ServiceFitness.UNABLE, ServiceFitness.UNREPORTED}.intersection(fitnesses)
+
+    cluster.wait(is_ready, REPORT_S)
+    return is_complete
+
+
+def connect_to_holder(session: Session, name: str) -> Callable[[Mapping[str, str]], dict[str, Any]]:
+    """Return a function that sends a request to the agent that holds the floating address `name`. Raises PiclusterError if
+    the address has no holder."""
+    cluster = Cluster(session.pool, session.inventory)
+    holder = cluster.fetch_health().holders[name]
+    if holder is None:
+        silent = "".join(f"\n  {line}" for line in describe_failures_by_reason(cluster.silent_nodes))
+        raise PiclusterError(f"{name} has no holder, according to the reachable agents{silent}")
+    return partial(ask_agent_in_session, session, holder)

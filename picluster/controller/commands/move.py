@@ -6,9 +6,9 @@
 
 An address without services is down for a few milliseconds. Services keep running while their data is copied, and then
 restart on the other node. If that node cannot run them or does not get all the data, they stay where they are.
-See docs/guides/nodes.md.
+If the node is not in an app's `nodes`, the command offers to add it. See docs/guides/nodes.md.
 
-Exit code 0: the services answer on the new node.
+Exit code 0: the services answer on the new node; 1: they do, but a Pi has missed the change of `nodes`.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class MoveOptions(AgentOptions):
     balance: bool = flag("--balance", help="spread the apps evenly over the Pis")
     dry_run: bool = flag("--dry-run", help="with --balance, only show the moves")
     json: bool = flag("--json", help="with --balance, print the moves as JSON")
-    yes: bool = flag("-y", "--yes", help="with --balance, add unused Pis to the apps' nodes without asking")
+    yes: bool = flag("-y", "--yes", help="add Pis to the apps' nodes without asking")
 
 
 def run(options: MoveOptions) -> int:
@@ -74,16 +74,23 @@ def run(options: MoveOptions) -> int:
     from picluster.controller.commands.address_holder import (  # noqa: PLC0415  as above
         connect_to_holder,
         find_address,
-        refuse_unlisted_node,
+        is_addition_needed,
+        offer_node,
     )
     from picluster.provision.commands.chosen_nodes import open_inventory  # noqa: PLC0415  as above
+    from picluster.provision.commands.console import choose_watcher  # noqa: PLC0415  as above
+    from picluster.provision.commands.ssh_session import open_session  # noqa: PLC0415  as above
 
     path, inventory = open_inventory(options.inventory)
     address = find_address(path, inventory, options.address)
-    refuse_unlisted_node(inventory, address, options.to)
-    with connect_to_holder(path, inventory, address) as ask:
+    needs_addition = is_addition_needed(inventory, address, options.to)
+    with open_session(path, inventory, choose_watcher(inventory.nodes)) as session:
+        is_complete = offer_node(session, address, options.to, yes=options.yes) if needs_addition else True
+        if is_complete is None:
+            raise PiclusterError("nothing was done")
+        ask = connect_to_holder(session, address)
         move_address(address, options.to, ask, force=options.force, no_wait=options.no_wait)
-    return 0
+    return 0 if is_complete else 1
 
 
 def move_address(

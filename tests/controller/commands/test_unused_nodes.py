@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.cluster.more_nodes import add_targets, list_further_nodes, list_sections, may_run_on
-from picluster.controller.commands.address_holder import refuse_unlisted_node
+from picluster.controller.commands.address_holder import is_addition_needed
 from picluster.controller.commands.balance import list_offers
 from picluster.core.balance import PlannedMove
 from picluster.core.conditions.reasons import Code, make_reason
@@ -96,8 +96,13 @@ def test_nothing_is_offered_while_a_pi_is_away(tmp_path):
     assert list_offers(replace(snapshot, nodes=away), inventory) == []
 
 
-def test_a_move_to_an_unlisted_pi_names_the_key(tmp_path):
-    inventory = write_home(tmp_path, a=(DATA, TWO))
-    refuse_unlisted_node(inventory, "a", "pi2")
+@pytest.mark.parametrize("case", MOVABLE)
+def test_a_move_offers_an_unlisted_pi(tmp_path, case):
+    inventory = write_home(tmp_path, **MOVABLE[case])
+    address = "diary" if case == "a unit" else "a"
+    assert [node for node in ("pi1", "pi2", "pi3", "pi9") if is_addition_needed(inventory, address, node)] == ["pi3"]
+
+
+def test_a_move_of_an_app_that_depends_on_its_pis_names_the_key(tmp_path):
     with pytest.raises(PiclusterError, match=r"Add pi3 to `nodes` in \[apps.a\]"):
-        refuse_unlisted_node(inventory, "a", "pi3")
+        is_addition_needed(write_home(tmp_path, a=TIED["a device"]), "a", "pi3")

@@ -1,4 +1,4 @@
-"""The offer of `picluster move --balance` to use Pis that the apps may not run on yet."""
+"""The offer of `picluster move` to use Pis that the apps may not run on yet."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ REPLICAS_S = 600.0
 def use_more_nodes(session: Session, offers: Sequence[PlannedMove]) -> bool:
     """Add the targets to the inventory and update all Pis. Return whether that is complete. Raises PiclusterError."""
     path = session.path
-    with lock_cluster(path, "move --balance"):
+    with lock_cluster(path, "move"):
         installed = find_applied_settings(session, fetch_set_up_nodes(session))
         document = read_document(path)
         text = add_targets(document.text, session.inventory, offers)
