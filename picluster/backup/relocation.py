@@ -144,12 +144,16 @@ class BackupMove:
     """What the target still lacks."""
     obstacle: str = ""
     """Why the existing versions cannot be copied."""
+    is_empty: bool = False
+    """Whether the source is known to have no versions."""
 
     def describe(self) -> str:
         if not self.target:
             return f"no other Pi can take the backups from {self.source}"
         if self.obstacle:
             change = f"new backups go to {self.target}, but the existing ones cannot be copied: {self.obstacle}"
+        elif self.is_empty:
+            change = f"new backups go to {self.target}, and {self.source} has none to copy"
         else:
             size = f" ({format_size(self.size_bytes)} to copy)" if self.size_bytes else ""
             change = f"the backups move from {self.source} to {self.target}{size}"
@@ -174,7 +178,7 @@ def judge_backup_move(source: str, target: str, repositories: Mapping[str, Repos
         obstacle = f"{target} has another repository in {REPOSITORY}"
     elif size_bytes > max(new.room_bytes, 0):
         obstacle = f"they need {format_size(size_bytes)}, and {target} has room for {format_size(max(new.room_bytes, 0))}"
-    return BackupMove(source, target, size_bytes, obstacle)
+    return BackupMove(source, target, size_bytes, obstacle, is_empty=not old.select("snapshots"))
 
 
 def copy_backups(pool: NodePool, inventory: Inventory, move: BackupMove) -> None:

@@ -151,6 +151,6 @@ def test_the_copy_leaves_the_room_of_the_apps(pis):
 
 def test_a_silent_pi_is_an_obstacle_and_one_without_backups_is_none(pis):
     shutil.rmtree(pis.old.home)
-    assert pis.judge() == MOVE
+    assert pis.judge() == BackupMove("pi1", "pi2", is_empty=True)
     pis.old.is_on = False
     assert pis.judge().obstacle == "pi1: no answer"

@@ -223,8 +223,6 @@ def describe_node_replacement(
             source = f"the disk of {node}" if only_here else "the other Pis"
             text_by_app.setdefault(service.app_name, f"gets its data from {source}")
     yield from (f"  {name} {text}" for name, text in text_by_app.items())
-    if inventory.backup and inventory.backup.node == node:
-        yield f"  The backups on {node} are lost with its card. Afterwards, run: picluster backup --new-repository"
 
 
 def advise_on_silent_cluster(names: tuple[str, ...]) -> Iterator[str]:

@@ -241,7 +241,7 @@ def test_what_an_earlier_version_has_left_in_two_files_is_for_the_owner_to_choos
 def test_changes_of_backups_are_announced(house_with):
     house = house_with(App(more='[backup]\nto = "pi3"'))
     assert "existing backups keep the name app" in applied(house, service="journal")
-    assert "the backups move from pi3 to pi2" in applied(house, more='[backup]\nto = "pi2"')
+    assert "new backups go to pi2, and pi3 has none to copy" in applied(house, more='[backup]\nto = "pi2"')
     assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
     assert "journal will no longer be backed up" in applied(
         house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]'

@@ -260,5 +260,5 @@ def test_a_pi_that_was_given_up_gets_the_inventory_and_leaves_the_service_runnin
 def test_a_replacement_points_to_recover_only_if_a_backup_is_needed(nodes, more, node, is_named, needs_recovery):
     inventory = load_installed(TEXT.replace('["pi1", "pi2"]', nodes) + more)
     text = "".join(describe_node_replacement(inventory, node, lambda _name: "<its newest backup>"))
-    assert ("<its newest backup>" in text, "--new-repository" in text) == (needs_recovery, node == inventory.backup.node)
+    assert ("<its newest backup>" in text) == needs_recovery
     assert ("diary" in text, "picluster recover" in text) == (is_named, needs_recovery)

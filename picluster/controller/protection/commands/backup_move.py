@@ -33,7 +33,7 @@ def plan_backup_move(pool: NodePool, inventory: Inventory, source: str, *, targe
     rooms = {name: files.room_bytes for name, files in repositories.items() if isinstance(files, RepositoryFiles)}
     moves = [judge_backup_move(source, node.name, repositories) for node in others if node.name in rooms]
     if not moves:
-        return BackupMove(source, "", obstacle="no other Pi responds")
+        return BackupMove(source, "", obstacle="no other Pi responds" if others else "there is no other Pi")
     best = min((bool(move.obstacle), move.target != target, move.size_bytes) for move in moves)
     by_target = {
         move.target: move for move in moves if (bool(move.obstacle), move.target != target, move.size_bytes) == best
