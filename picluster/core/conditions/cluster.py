@@ -9,6 +9,7 @@ from functools import lru_cache, partial
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.judgements import Effect, judge_condition, make_condition
 from picluster.core.conditions.link_faults import describe_link_faults
+from picluster.core.conditions.lost_nodes import advise_on_lost_node
 from picluster.core.conditions.only_copies import list_only_copy_conditions
 from picluster.core.conditions.reasons import Code, describe_reasons, make_reason
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
@@ -135,11 +136,13 @@ def _check_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition
     match kind:
         case ConditionKind.NODE_SILENT:
             silence = "does not answer" if node.heard_s is None else f"has been silent for {format_duration(node.heard_s)}"
-            yield build(f"{name} {silence}{note}", "Check its power and network cable", since_s=node.heard_s)
+            fix = advise_on_lost_node(node, snapshot) or ("Check its power and network cable", "")
+            yield build(f"{name} {silence}{note}", *fix, since_s=node.heard_s)
         case ConditionKind.NODE_CUT_OFF:
             yield build(f"{name} cannot reach a majority{note}", explained=not snapshot.quorum.is_held)
         case ConditionKind.NODE_LEFT:
-            yield build(f"{name} has left: it was shut down, or its agent was stopped", since_s=node.heard_s)
+            fix = advise_on_lost_node(node, snapshot) or ("", "")
+            yield build(f"{name} has left: it was shut down, or its agent was stopped", *fix, since_s=node.heard_s)
         case ConditionKind.NODE_STARTING:
             yield build(f"{name} is starting", since_s=node.uptime_s)
         case ConditionKind.NODE_STANDBY:
