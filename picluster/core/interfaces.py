@@ -68,6 +68,12 @@ class Beacon(Protocol):
     def leave_out(self, addresses: Collection[IPAddress]) -> None:
         """Announce all of this machine's addresses but these from now on."""
 
+    def announce_names(self, addresses: Mapping[str, str]) -> None:
+        """Answer for these names in `.local` from now on, each with its address, unless another device has it."""
+
+    def taken_names(self) -> tuple[tuple[str, str], ...]:
+        """Return each of those names that another device has, with its address. A change makes `fileno` readable."""
+
     def announce_again(self) -> None:
         """Announce and query as after a start, although no address has changed."""
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 import socket
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 
 from picluster.core.model.discovered_agent import DiscoveredAgent
@@ -39,6 +39,8 @@ class ZeroconfBeacon:
         self._announcement = announcement
         self._interfaces = tuple(interfaces)
         self._leave_out = frozenset(leave_out)
+        self._names: Mapping[str, str] = {}
+        self._taken_names: tuple[tuple[str, str], ...] = ()
         self._mailbox = Mailbox()
         self._orders, self._thread_orders = socket.socketpair()
         self._orders.settimeout(0)
@@ -58,6 +60,18 @@ class ZeroconfBeacon:
         self._leave_out = frozenset(addresses)
         with suppress(OSError):  # a byte is waiting already, or the thread has ended
             self._orders.send(b"\0")
+
+    def announce_names(self, addresses: Mapping[str, str]) -> None:
+        self._names = dict(addresses)
+        with suppress(OSError):  # as above
+            self._orders.send(b"\0")
+
+    def taken_names(self) -> tuple[tuple[str, str], ...]:
+        return self._taken_names
+
+    def _note_taken_names(self, taken: tuple[tuple[str, str], ...]) -> None:
+        self._taken_names = taken
+        self._mailbox.wake_reader()
 
     def announce_again(self) -> None:
         with suppress(OSError):  # the thread has ended
@@ -79,7 +93,15 @@ class ZeroconfBeacon:
             from picluster.discovery.system import mdns  # noqa: PLC0415  loading it takes a second on a Pi Zero
 
             with self._thread_orders:
-                mdns.run(self._announcement, self._interfaces, lambda: self._leave_out, self._mailbox, self._thread_orders)
+                mdns.run(
+                    self._announcement,
+                    self._interfaces,
+                    lambda: self._leave_out,
+                    self._mailbox,
+                    self._thread_orders,
+                    lambda: self._names,
+                    self._note_taken_names,
+                )
         except Exception:  # a bug must not look like a quiet network
             log.exception("mDNS discovery has failed; peers without an address in the inventory are no longer found")
 
@@ -107,9 +129,12 @@ class Mailbox:
             self._waiting[key] = sighting
             if len(self._waiting) > MOST_WAITING:
                 del self._waiting[next(iter(self._waiting))]
-            # An error means that a byte is waiting already, or that the reader has closed.
-            with suppress(OSError):
-                self._writing.send(b"\0")
+        self.wake_reader()
+
+    def wake_reader(self) -> None:
+        # An error means that a byte is waiting already, or that the reader has closed.
+        with self._lock, suppress(OSError):
+            self._writing.send(b"\0")
 
     def take(self) -> list[DiscoveredAgent]:
         """Remove and return all waiting sightings, oldest first."""

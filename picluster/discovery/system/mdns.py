@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 
 from zeroconf import Error as ZeroconfError
@@ -22,6 +22,7 @@ from picluster.core.model.inventory import IPAddress
 from picluster.core.system.network.own_addresses import AddressWatch, OwnInterface, list_own_interfaces
 from picluster.discovery.records import Announcement
 from picluster.discovery.system.mdns_session import Session, SightingReceiver
+from picluster.discovery.system.name_responder import NameResponder
 
 DEBOUNCE_S = 0.05
 """Addresses rarely change alone: DHCP removes one and adds another."""
@@ -42,15 +43,17 @@ def run(
     leave_out: Callable[[], Collection[IPAddress]],
     report: SightingReceiver,
     orders: socket.socket,
+    names: Callable[[], Mapping[str, str]],
+    report_taken: Callable[[tuple[tuple[str, str], ...]], None],
 ) -> None:
     """Announce this agent by mDNS, and pass the agents that are found to `report`, until the other end of `orders` closes.
     `interfaces` selects the interfaces by name or address; if it is empty, all but the loopback and those of containers are
-    used. `leave_out` returns the addresses that are not announced; a byte on `orders` says that they have changed. The
-    byte 1 also begins a new session."""
+    used. `leave_out` returns the addresses that are not announced; a byte on `orders` says that they or the `names`
+    have changed. The byte 1 also begins a new session. `report_taken` gets those names that other devices have."""
     # zeroconf's own warnings (an interface without multicast, a failed send) are replaced by a single one from this module.
     logging.getLogger("zeroconf").setLevel(logging.CRITICAL)
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:  # the default on Windows has no `add_reader`
-        runner.run(SessionSupervisor(announcement, interfaces, leave_out, report).run(orders))
+        runner.run(SessionSupervisor(announcement, interfaces, leave_out, report, names, report_taken).run(orders))
 
 
 class SessionSupervisor:
@@ -62,7 +65,11 @@ class SessionSupervisor:
         interfaces: Collection[str],
         leave_out: Callable[[], Collection[IPAddress]],
         report: SightingReceiver,
+        names: Callable[[], Mapping[str, str]] = dict,
+        report_taken: Callable[[tuple[tuple[str, str], ...]], None] = lambda _taken: None,
     ) -> None:
+        self._names = names
+        self._responder = NameResponder(report_taken)
         self._announcement = announcement
         self._interfaces = interfaces
         self._leave_out = leave_out
@@ -81,10 +88,14 @@ class SessionSupervisor:
         if watch is not None:
             loop.add_reader(watch.fileno(), self._wake_if_changed, watch)
         goodbye_due = False
+        named_interfaces: tuple[OwnInterface, ...] = ()
         while not self.stopping or goodbye_due:
             self._wake.clear()  # before reading the interfaces, so that no change is missed
             self._is_renewal_due = False
             interfaces = self._read_interfaces()
+            if interfaces != named_interfaces:
+                self._responder.use_interfaces(interfaces)
+                named_interfaces = interfaces
             session = await self._open_session(interfaces)
             failed = session is None and bool(interfaces)
             poll_s = None if watch else POLL_S
@@ -93,6 +104,7 @@ class SessionSupervisor:
             goodbye_due = session is not None and not self.stopping
             if session is not None:
                 await session.close(goodbye=not goodbye_due)
+        self._responder.use_interfaces(())
         if watch is not None:
             loop.remove_reader(watch.fileno())
             watch.close()
@@ -154,6 +166,7 @@ class SessionSupervisor:
     def _read_orders(self, orders: socket.socket) -> None:
         received = orders.recv(4_096)
         self._is_renewal_due |= 1 in received
+        self._responder.use_names(self._names())
         if not received:
             asyncio.get_running_loop().remove_reader(orders)
             self.stopping = True

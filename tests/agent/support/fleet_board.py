@@ -141,6 +141,12 @@ class NoBeacon:
     def leave_out(self, addresses) -> None:
         """Nothing is announced."""
 
+    def announce_names(self, addresses) -> None:
+        """Nor is any name."""
+
+    def taken_names(self) -> tuple[tuple[str, str], ...]:
+        return ()
+
     def close(self) -> None:
         """There is nobody to say goodbye to."""
 

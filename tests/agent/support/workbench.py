@@ -5,7 +5,7 @@ The peers are puppets. They talk as agents do, sealed and with a link of their o
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_interface
 from pathlib import Path
@@ -97,12 +97,20 @@ class Beacon:
     waiting: list[DiscoveredAgent] = field(default_factory=list)
     left_out: frozenset[IPAddress] = frozenset()
     renewals: int = 0
+    names: Mapping[str, str] = field(default_factory=dict)
+    taken: tuple[tuple[str, str], ...] = ()
 
     def announce_again(self) -> None:
         self.renewals += 1
 
     def leave_out(self, addresses: Collection[IPAddress]) -> None:
         self.left_out = frozenset(addresses)
+
+    def announce_names(self, addresses: Mapping[str, str]) -> None:
+        self.names = addresses
+
+    def taken_names(self) -> tuple[tuple[str, str], ...]:
+        return self.taken
 
     def fileno(self) -> int:
         return 102

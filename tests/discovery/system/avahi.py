@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
+from typing import NamedTuple
 
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard
@@ -23,7 +25,8 @@ publish-workstation={workstation}
 """
 IN_A_ROOM_OF_ITS_OWN = """
 mount -t tmpfs tmpfs /run
-mkdir /run/avahi-daemon
+mkdir /run/avahi-daemon "$2/run"
+mount --bind "$2/run" /run/avahi-daemon
 mount --bind "$2/services" /etc/avahi/services
 mount --bind "$2/passwd" /etc/passwd
 mount --bind "$2/group" /etc/group
@@ -48,6 +51,21 @@ def service_file(card: FreshCard) -> str:
     return SERVICE.format(kind=FRESH_KIND, records=records)
 
 
+class Avahi(NamedTuple):
+    name: str
+    """Its own, such as `nas.local`, or `nas-2.local` after a conflict at its start."""
+    socket_path: Path
+
+    def resolve(self, name: str, version: int = 4) -> str:
+        """Ask as nss-mdns does for every program. Without an answer, the address is empty after five seconds."""
+        with socket.socket(socket.AF_UNIX) as link:
+            link.settimeout(60)
+            link.connect(str(self.socket_path))
+            link.sendall(f"RESOLVE-HOSTNAME-IPV{version} {name}\n".encode())
+            words = link.recv(1_000).decode().split()
+        return words[-1] if words[0] == "+" else ""
+
+
 @contextmanager
 def avahi(
     host: str,
@@ -56,7 +74,7 @@ def avahi(
     services: str = "",
     workstation: bool = True,
     alone: bool = False,
-) -> Iterator[None]:
+) -> Iterator[Avahi]:
     """It runs on that machine, on this one where none is named, until the block ends. `services` is what its one file says;
     `alone`: it lets nobody else have its port."""
     with tempfile.TemporaryDirectory() as place:
@@ -72,18 +90,19 @@ def avahi(
         with machine.enter() if machine is not None else nullcontext():
             process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, errors="replace")
         try:
-            _wait_for(process)
-            yield
+            name = _wait_for(process)
+            yield Avahi(name, Path(place, "run/socket"))
         finally:
             process.terminate()
             process.communicate()
 
 
-def _wait_for(process: subprocess.Popen[str]) -> None:
+def _wait_for(process: subprocess.Popen[str]) -> str:
+    """Return the host name that it has got."""
     assert process.stderr is not None
     said = []
     for line in process.stderr:
         said.append(line)
         if UP in line:
-            return
+            return line.partition("Host name is ")[2].split()[0].removesuffix(".")
     raise AssertionError(f"avahi-daemon ended: {''.join(said)}")
