@@ -16,7 +16,7 @@ from dataclasses import replace
 from random import Random
 
 from picluster import __version__
-from picluster.agent.configuration import AgentConfiguration
+from picluster.agent.configuration import AgentConfiguration, Mode
 from picluster.agent.effect_runner import EffectRunner
 from picluster.agent.granted_terms import GrantedTerms
 from picluster.agent.handover_checks import HandoverChecks
@@ -61,8 +61,9 @@ from picluster.core.interfaces import (
     StopLocks,
     TcpClients,
 )
+from picluster.core.local_names import LocalNames
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
-from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.inventory import FloatingAddress, Role
 from picluster.core.model.messages import (
     Bundle,
     Connected,
@@ -291,6 +292,7 @@ class Agent:
             self._carry_out(self.placement.review_interfaces(ports.clock.now_ns(), self.member))
         if ports.beacon.fileno() in readable:
             self.messenger.record_sightings(ports.clock.now_ns(), ports.beacon.sightings())
+            self._publisher.note_taken_names(ports.beacon.taken_names())
 
     def _greet_observers(self, now_ns: int) -> None:
         """Send the service reports and a heartbeat to new observers. The heartbeat comes last, since it ends their wait."""
@@ -435,6 +437,8 @@ class Agent:
         self.inventory = inventory
         self.messenger.use_inventory(now_ns, inventory, settings.keyring)
         self.ports.beacon.leave_out([floating.address for floating in inventory.configuration.addresses])
+        names = inventory.setting(LocalNames) if settings.mode is Mode.KERNEL and settings.node.role is Role.MEMBER else None
+        self.ports.beacon.announce_names({local.name: local.address for local in names.names} if names else {})
         for part in (self.services, self.placement, self._handover_checks, self._connections, self._last_takeovers):
             part.use_inventory(inventory)
 

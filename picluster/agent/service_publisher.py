@@ -9,6 +9,7 @@ from picluster.agent.hosting.services import LocalServices
 from picluster.agent.hosting.waiting_clients import WaitingClients
 from picluster.agent.late_renewals import LateRenewals
 from picluster.agent.messenger import Messenger
+from picluster.core.frozen import replace
 from picluster.core.model.events import Event
 from picluster.core.model.messages import DataReports
 from picluster.failover.effects import Effect
@@ -45,13 +46,19 @@ class ServicePublisher:
         self.due_ns = 0
         """When the state of the services is next sent to the peers."""
         self._published_ns = 0
+        self._taken_names: tuple[tuple[str, str], ...] = ()
         self._has_sent_data_report = False
         """Whether peers have had a report on data, which an empty one has to replace."""
 
     def is_needed(self, now_ns: int) -> bool:
-        """Return whether there is anything to publish: services, or a failed part of the companion."""
+        """Return whether there is anything to publish: services, a failed part of the companion, or a taken name."""
         companion = self._data.get_companion_status(now_ns)
-        return self._services.reporter.needs_publishing or bool(companion and companion.failures)
+        return self._services.reporter.needs_publishing or bool((companion and companion.failures) or self._taken_names)
+
+    def note_taken_names(self, taken: tuple[tuple[str, str], ...]) -> None:
+        """Have peers told which names in `.local` other devices have."""
+        self._services.outbox.has_data_news |= taken != self._taken_names
+        self._taken_names = taken
 
     def publish_news(self, now_ns: int) -> None:
         """Publish what the outbox has marked, if that is due."""
@@ -105,4 +112,5 @@ class ServicePublisher:
         reports = self._services.rehearsals.add_to_reports(
             now_ns, self._data.build_reports(now_ns, self._services.catalog.inventory.services)
         )
-        return self._services.reachability.add_to_reports(now_ns, reports)
+        reports = self._services.reachability.add_to_reports(now_ns, reports)
+        return replace(reports, taken_names=self._taken_names) if self._taken_names else reports

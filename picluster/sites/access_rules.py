@@ -89,7 +89,7 @@ def _list_access_rules(name: str, sites: Sequence[Site], callers: Sequence[str])
             yield from (f"http-request deny if {condition} {{ src {address} }}" for address in refused)
             yield from (f"acl {site.backend}:allowed src {network}" for network in admitted)
             yield f"http-request deny if {condition}" + (f" !{site.backend}:allowed" if site.allow else "")
-        if site.https_only and site.bare_address:
+        if site.https_only and (site.bare_address or site.local_name):
             yield f"http-request redirect prefix https://{site.name} code 307 if {condition} !{IS_HTTPS}"
         elif site.https_only:
             yield f"http-request redirect scheme https code 307 if {condition} !{IS_HTTPS}"

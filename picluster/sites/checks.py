@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from picluster.core.texts.links import describe_taken_name
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
-from picluster.monitoring.doctor.findings import Finding, for_each_node, good, warning
+from picluster.monitoring.doctor.findings import Finding, choose_best_snapshot, for_each_node, good, hint, warning
 from picluster.provision.node_context import list_planned_services
 from picluster.sites.dns_records import ResolvedSiteNames
 from picluster.sites.taken_ports import STAMP, advise_on_rivals, describe_rivals, find_rivals
@@ -35,6 +36,16 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
             yield warning(f"{name} resolves to {' and '.join(wrong_addresses)}", fix)
 
 
+def check_local_names(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the names in `.local`, and those that other devices have. These are no fault: links do without them."""
+    snapshot = choose_best_snapshot(evidence)
+    names = snapshot.local_names if snapshot else ()
+    if announced := [local.name for local in names if not local.taken_by]:
+        yield good(", ".join(announced))
+    for local in (local for local in names if local.taken_by):
+        yield hint(describe_taken_name(local), "To use a name in .local, rename one of the two")
+
+
 def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
     """Yield a finding on whether another program on a node uses a port that the reverse proxy needs."""
     inventory = evidence.inventory
@@ -60,6 +71,7 @@ def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Fin
 PART = Checks(
     (
         Check("site names", "services", "devices open a site by its name", check_site_names),
+        Check("local names", "services", "apps and sites open by a name in .local", check_local_names),
         Check("site ports", "services", "the reverse proxy needs ports 80 and 443", for_each_node(check_ports)),
     )
 )

@@ -28,15 +28,19 @@ class ResolvedSiteNames:
 def resolve_site_names(
     inventory: Inventory, addresses_of: Callable[[Iterable[str]], Mapping[str, tuple[str, ...]]]
 ) -> ResolvedSiteNames | None:
-    """Look up the names of all sites with `addresses_of`. Return None if the inventory has no sites."""
+    """Look up the names of all sites with `addresses_of`. Return None if the inventory has no sites.
+
+    A name that needs no record is left out if it has none.
+    """
     sites = inventory.setting(Sites)
     floating = inventory.configuration.find_address(sites.address) if sites else None
     if sites is None or floating is None:
         return None
-    names = sites.needed_names
+    names = tuple(dict.fromkeys(site.name for site in sites.sites if not site.needs_no_name))
     addresses_by_name = addresses_of(names)
     old_addresses = tuple(str(other.address) for other in inventory.configuration.addresses if other.leads_to_sites)
-    found = {name: addresses_by_name.get(name, ()) for name in names}
+    needed = names if sites.names_known else sites.needed_names
+    found = {name: addresses_by_name.get(name, ()) for name in names if name in needed or addresses_by_name.get(name)}
     return ResolvedSiteNames(str(floating.address), found, sites.names_known, old_addresses)
 
 

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from ipaddress import ip_network
 from zlib import crc32
 
+from picluster.core.home_network import PRIVATE_NETWORKS
+from picluster.core.local_names import LocalNames
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.model.service_notes import ports_stamp_path
 from picluster.core.unit_steps import UnitStep, format_step
@@ -172,7 +175,8 @@ def render_haproxy_configuration(
         http=http, https=https, certificates=certificates, many=RETRY_LIMIT_REQUESTS_PER_S, claims=f"'{PROXY_HEADERS}'"
     )
     callers = sorted({find_calling_address(inventory, service) for service in inventory.services} - {""})
-    rules = (*(relay.list_arrival_rules(address) if relayed else ()), *list_routing_rules(http_sites, relayed, callers))
+    rules = (*_list_local_name_rules(inventory, sites, address), *list_routing_rules(http_sites, relayed, callers))
+    rules = (*(relay.list_arrival_rules(address) if relayed else ()), *rules)
     rules = (*_list_bare_address_rules(sites, downloads or {}), *rules)
     text += "".join(f"    {rule}\n" for rule in (*rules, *map(relay.format_probe_rule, relayed)))
     text += "".join(f"{line}\n" for line in _render_overview_backend(address, downloads or {}))
@@ -197,6 +201,26 @@ def _list_bare_address_rules(sites: Sites, downloads: Mapping[str, str]) -> Iter
         yield from (f"acl own_page path /{name}" for name in (OVERVIEW_PAGE, *downloads))
         is_bare = f"{{ var(txn.site) -m str {site.bare_address} }}"
         yield f"http-request set-var(txn.site) str({site.name}) if {is_bare} !own_page"
+
+
+def _list_local_name_rules(inventory: Inventory, sites: Sites, address: IPAddress) -> Iterator[str]:
+    """Yield the rules that give requests for a name in `.local` the name of its site, and so that site's access rules and
+    paths. The name of an app at this address, or of the status page, is redirected to its own port.
+
+    Only the home gets that far, since a program may show something else under a name that it does not know.
+    """
+    setting = inventory.setting(LocalNames)
+    rules = []
+    for local in (local for local in (setting.names if setting else ()) if local.address == str(address)):
+        condition = f"if at_home {{ var(txn.site) -m str {local.name} }}"
+        if local.site in sites.http_names:
+            rules.append(f"http-request set-var(txn.site) str({local.site}) {condition}")
+        elif local.port not in (0, *HTTP_PORTS):
+            rules.append(f"http-request redirect prefix {local.scheme}://{local.name}:{local.port} code 307 {condition}")
+    if rules:
+        link = inventory.subnet if inventory.subnet and address in inventory.subnet else None
+        link = link or ip_network((address, 24 if address.version == 4 else 64), strict=False)
+        yield from (f"acl at_home src {' '.join(map(str, (*PRIVATE_NETWORKS, link)))}", *rules)
 
 
 def _add_pihole_site(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from picluster.core.local_names import LocalNames
 from picluster.core.model.containers import Container
 from picluster.core.model.inventory import Configuration, FloatingAddress, Inventory
 from picluster.core.model.services import Check, CheckKind, RunMode, Service
@@ -30,6 +31,7 @@ from picluster.sites.haproxy import (
     render_haproxy_configuration,
     render_haproxy_drop_in,
 )
+from picluster.sites.local_names import choose_local_names
 from picluster.sites.pihole_page import add_pihole_page_rules
 from picluster.sites.settings import DROP_IN, HTTP_PORTS, REVERSE_PROXY, UNIT, Site, Sites
 from picluster.sites.vpn.service import add_vpn_rules, find_vpn_service
@@ -47,9 +49,10 @@ def complete_inventory(root: Table, inventory: Inventory) -> Inventory:
 def _add_sites(root: Table, inventory: Inventory) -> Inventory:
     """Read `[sites]` and `[certificates]`, and return the inventory with the sites and the services that they need.
 
-    Those are the reverse proxy and, for public domains, `certificates`. Mistakes are recorded in `root`. The inventory is
-    returned unchanged if it has no site, or no address for the reverse proxy.
+    Those are the reverse proxy and, for public domains, `certificates`. Mistakes are recorded in `root`. Without a site, the
+    inventory only gains its names in `.local`. It is returned unchanged if it has no address for the reverse proxy.
     """
+    has_local_names = root.section("network").read_flag("local_names", default=True)
     sites_table, sections = root.domain_sections("sites", EXAMPLE, with_paths=True)
     sites_by_key = {
         key: read_path_and_access_rules(site, section)
@@ -64,7 +67,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
             sites_table.add(
                 "address", "no sites are defined", f"Add a section [sites.{quote_value(EXAMPLE)}], or delete the line"
             )
-        return inventory
+        return _add_local_names(inventory, None) if has_local_names else inventory
     floating = _choose_proxy_address(sites_table, inventory)
     if floating is None:
         return inventory
@@ -84,12 +87,23 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
         inventory, sites.names, floating.address, [domain.name for domain in domains]
     )
     sites = replace(sites, names_known=names_known)
+    inventory = _add_local_names(inventory, sites) if has_local_names else inventory
+    sites = _attach_local_names(sites, inventory.setting(LocalNames) or LocalNames())
     reverse_proxy = _build_reverse_proxy_service(inventory, sites, floating)
     added_services = (
         (build_certificates_service(root, inventory, floating.name, domains), reverse_proxy) if domains else (reverse_proxy,)
     )
     inventory = replace(inventory, settings=(*inventory.settings, sites), services=(*inventory.services, *added_services))
     return replace(inventory, configuration=_mark_proxy_address_drained(inventory.configuration, floating))
+
+
+def _add_local_names(inventory: Inventory, sites: Sites | None) -> Inventory:
+    return replace(inventory, settings=(*inventory.settings, choose_local_names(inventory, sites)))
+
+
+def _attach_local_names(sites: Sites, setting: LocalNames) -> Sites:
+    names = {local.site: local.name for local in setting.names}
+    return replace(sites, sites=tuple(replace(site, local_name=names.get(site.name, "")) for site in sites.sites))
 
 
 def _read_bare_address(
@@ -408,6 +422,7 @@ PART = Section(
         "": ("sites", "certificates"),
         "certificates": (),
         "certificates.*": ("provider", "email", "server", "resolvers", "options"),
+        "network": ("local_names",),
         "sites": ("address",),
         "sites.*": (
             *("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https"),

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from html import escape
 
 from picluster.core.model.inventory import IPAddress
+from picluster.inventory.site_paths import EXACT
 from picluster.sites.settings import Site, Sites
 
 STYLE = (
@@ -50,7 +51,14 @@ def _render_site_item(site: Site, count: int, address: IPAddress) -> str:
     """Return the HTML list item of a site, in which HAProxy shows how many of its `count` servers answer."""
     up = f"nbsrv({site.backend})"
     state = f"%[{up}] of {count} Pis answer" if count > 1 else f'%[{up},bool,iif("answers","does not answer")]'
-    return f'{_begin_site_item(site, address)}%[{up},bool,iif(up,down)]">{state}</small></li>\n'
+    return f'{_begin_site_item(site, address)}%[{up},bool,iif(up,down)]">{state}</small>{_render_local_link(site)}</li>\n'
+
+
+def _render_local_link(site: Site) -> str:
+    if not site.local_name or site.https_only or site.listen is not None:
+        return ""
+    place = escape(site.local_name + site.path.removesuffix(EXACT))
+    return f'or <a href="http://{place}">{place}</a>'
 
 
 def _begin_site_item(site: Site, address: IPAddress) -> str:

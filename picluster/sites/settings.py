@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.home_network import is_private_name
 from picluster.inventory.site_paths import EXACT
 from picluster.sites.acme.settings import Domain
 
@@ -53,6 +54,8 @@ class Site:
     """Whether `https_only` only follows from `users`."""
     closes_port: bool = False
     """Whether its access rule also keeps the network from its service's port."""
+    local_name: str = ""
+    """The name in `.local` under which the home reaches it too."""
 
     @property
     def key(self) -> str:
@@ -73,6 +76,12 @@ class Site:
     def needs_no_name(self) -> bool:
         """Whether it answers at the bare address. HTTPS needs the name."""
         return bool(self.bare_address) and not self.https_only
+
+    @property
+    def needs_dns(self) -> bool:
+        """Whether a device needs a DNS record for it. Whoever has chosen a public name means to use that."""
+        has_stand_in = bool(self.local_name) and not self.https_only and is_private_name(self.name)
+        return not (self.needs_no_name or has_stand_in)
 
     @property
     def url(self) -> str:
@@ -109,8 +118,8 @@ class Sites:
 
     @property
     def needed_names(self) -> tuple[str, ...]:
-        """The host names that devices have to resolve."""
-        return tuple(dict.fromkeys(site.name for site in self.sites if not site.needs_no_name))
+        """The host names that devices have to look up in DNS. A name in `.local` stands in for a private one."""
+        return tuple(dict.fromkeys(site.name for site in self.sites if site.needs_dns))
 
     @property
     def http_names(self) -> tuple[str, ...]:

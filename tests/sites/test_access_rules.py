@@ -93,6 +93,11 @@ def test_each_visitor_gets_what_the_longest_path_allows(reverse_proxy):
         ("part.home", "/"): [404] * 5,
     }
     assert {page: [visit(reverse_proxy.port, *page, **visitor) for visitor in visitors] for page in expected} == expected
+    local = {
+        (host.replace(".home", ".local"), path.replace(".home", ".local")): one for (host, path), one in expected.items()
+    }
+    assert {page: [visit(reverse_proxy.port, *page, **visitor) for visitor in visitors] for page in local} == local
+    assert visit(reverse_proxy.port, "safe.local", login=ANNA) == 404
     assert visit(15433, "any", source=FRIEND) == "main"
     with pytest.raises(ConnectionError):
         visit(15433, "any")
@@ -103,6 +108,7 @@ def test_a_login_is_never_asked_for_by_plain_http(reverse_proxy):
         ("safe.home", "/a?b", "https://safe.home/a?b"),
         ("192.168.1.50", "/a?b", "https://safe.home/a?b"),
         ("open.home", "//Safe/x", "https://open.home//Safe/x"),
+        ("open.local", "//Safe/x", "https://open.home//Safe/x"),
     ):
         with closing(http.client.HTTPConnection("127.0.0.1", reverse_proxy.port, timeout=60)) as connection:
             connection.request("GET", path, headers={"Host": host, "X-Forwarded-Proto": "https"})

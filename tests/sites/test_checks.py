@@ -18,6 +18,7 @@ address = "192.168.1.50"
 to = "192.168.1.20:5000"
 [nodes.pi1]
 """
+WITHOUT_MDNS = f"{SITES}[network]\nlocal_names = false\n"
 DNS = """[addresses.dns]
 address = "192.168.1.53"
 [services.dns]
@@ -38,7 +39,7 @@ address = "web"
     ],
 )
 def test_where_names_lead(addresses, verdict, says):
-    seen = resolve_site_names(load(SITES, "home.toml"), lambda names: dict.fromkeys(names, addresses))
+    seen = resolve_site_names(load(WITHOUT_MDNS, "home.toml"), lambda names: dict.fromkeys(names, addresses))
     [finding] = check_site_names(Evidence([], gathered=(seen,)))
     assert finding.verdict is verdict
     assert says in finding.seen
@@ -48,6 +49,12 @@ def test_where_names_lead(addresses, verdict, says):
 def test_the_own_dns_service_knows_the_names_so_devices_have_to_ask_it():
     [finding] = check_site_names(Evidence([], gathered=(resolve_site_names(load(SITES + DNS, "home.toml"), lambda _: {}),)))
     assert "your own DNS service" in finding.fix
+
+
+@pytest.mark.parametrize(("addresses", "verdicts"), [((), []), (("192.168.1.20",), [Verdict.WARNING])])
+def test_a_site_with_a_name_in_local_needs_no_record_but_a_wrong_one_is_told(addresses, verdicts):
+    seen = resolve_site_names(load(SITES, "home.toml"), lambda names: dict.fromkeys(names, addresses))
+    assert [finding.verdict for finding in check_site_names(Evidence([], gathered=(seen,)))] == verdicts
 
 
 def test_the_system_is_asked():

@@ -38,9 +38,10 @@ def mistakes(text):
 def test_sites_become_one_service_on_every_candidate_of_the_free_address():
     text = f'{PHOTOS}[sites."ha.home"]\nservice = "home"\n[sites."nas.home"]\nto = "192.168.1.20:5000"\nlisten = 5000\n'
     inventory = load(STACK + text, "home.toml")
-    photos, home = Site("photos.home", 2342, "photos"), Site("ha.home", 8123, "home")
+    photos = Site("photos.home", 2342, "photos", local_name="photos.local")
+    home = Site("ha.home", 8123, "home", local_name="ha.local")
     assert inventory.setting(Sites) == Sites(
-        "web", (photos, home, Site("nas.home", 5000, None, "192.168.1.20", listen=5000))
+        "web", (photos, home, Site("nas.home", 5000, None, "192.168.1.20", listen=5000, local_name="nas.local"))
     )
     reverse_proxy = inventory.services[-1]
     assert (reverse_proxy.name, reverse_proxy.unit, reverse_proxy.run, reverse_proxy.address) == (

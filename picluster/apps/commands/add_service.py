@@ -35,9 +35,11 @@ from picluster.apps.recipes.recipe import (
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message, show_next_steps
 from picluster.core.console.options import JsonOption, VerboseOption, option, word
+from picluster.core.local_names import LocalNames
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.core.texts.layout import format_table
+from picluster.core.texts.links import localize_url
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
@@ -156,7 +158,8 @@ def add_recipe(
     if services := services_named(new_inventory, recipe.key):
         verdict = describe_survival(new_inventory, recipe.key, services, folder=InventoryFolder(path))
         show_lines(*keep_lines, *backup_lines, verdict)
-    urls = (f"Then open {url}" for service in new_services for url in service.sites)
+    names = (new_inventory.setting(LocalNames) or LocalNames()).names
+    urls = (f"Then open {localize_url(names, url)}" for service in new_services for url in service.sites)
     show_next_steps(f"To deploy it: {format_up_command(path)}", *urls, filled.then)
     return 0
 

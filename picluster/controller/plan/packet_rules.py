@@ -12,6 +12,7 @@ from picluster.services.firewall.service_files import list_service_file_rules
 from picluster.services.links.packet_rules import list_link_rules
 from picluster.services.old_addresses.packet_rules import list_old_address_rules, list_reverse_proxy_rules
 from picluster.sites.guarded_ports import list_restrictions
+from picluster.sites.name_redirects import list_redirect_rules
 from picluster.sites.taken_ports import runs_reverse_proxy
 from picluster.sites.vpn.packet_rules import list_vpn_rules
 from picluster.sites.vpn.service import INTERFACE, find_vpn_service
@@ -30,6 +31,7 @@ def derive_packet_rules(context: NodeContext) -> str:
         *list_link_rules(inventory, services),
         *list_old_address_rules(inventory, context.node),
         *(list_reverse_proxy_rules(inventory, context.node) if runs_reverse_proxy(context) else ()),
+        *list_redirect_rules(inventory, services),
         *list_vpn_rules(inventory, services, files),
         *list_service_file_rules(services, files),
     )

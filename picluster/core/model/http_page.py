@@ -12,3 +12,5 @@ class Page:
     """The media type, for the header Content-Type."""
     status: int = 200
     """The status code (RFC 9110, section 15)."""
+    location: str = ""
+    """The URL of a redirect."""

@@ -8,6 +8,7 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from picluster.core.conditions.cluster import build_status_json
+from picluster.core.local_names import DOMAIN
 from picluster.core.model.http_page import Page
 from picluster.core.model.serialization import Plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
@@ -17,6 +18,7 @@ from picluster.monitoring.web.exposition import CONTENT_TYPE, format_metrics
 from picluster.monitoring.web.files import shipped
 from picluster.monitoring.web.grafana import build_grafana_dashboard
 from picluster.monitoring.web.metrics import build_cluster_metrics
+from picluster.monitoring.web.named_pages import localize_links
 from picluster.monitoring.web.status_page import render_agent_error, render_main_element, render_whole_page
 
 HTML = "text/html; charset=utf-8"
@@ -61,6 +63,13 @@ class Routes:
         known_paths = " ".join([*self._pages, f"{HOLDER}NAME"])
         return Page(f"there is no {path}; available: {known_paths}\n", status=HTTPStatus.NOT_FOUND)
 
+    def page_by_name(self, host: str, target: str) -> Page | None:
+        """Return the status page with links in `.local` for a visitor who has used such a name, and else None."""
+        path = target.partition("?")[0]
+        if host.partition(":")[0].endswith(DOMAIN) and path in ("/", "/now"):
+            return self._serve_status_page(whole=path == "/", is_local=True)
+        return None
+
     def update_counters(self) -> None:
         """Update the move counters from a new snapshot, unless the agent does not answer."""
         with suppress(ControlError):
@@ -75,12 +84,13 @@ class Routes:
         self._move_counters.count_moves(snapshot, self._now_s())
         return snapshot
 
-    def _serve_status_page(self, *, whole: bool) -> Page:
+    def _serve_status_page(self, *, whole: bool, is_local: bool = False) -> Page:
         """Return the HTML status page, either `whole` or only its changing part; with status 503 if the agent does not
         answer."""
         status = HTTPStatus.OK
         try:
-            main = render_main_element(self._snapshot_and_count(), self._reporter)
+            snapshot = self._snapshot_and_count()
+            main = render_main_element(localize_links(snapshot) if is_local else snapshot, self._reporter)
         except ControlError as error:
             main = render_agent_error(self._reporter, str(error))
             status = HTTPStatus.SERVICE_UNAVAILABLE

@@ -170,7 +170,7 @@ def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     (stage.desk / "photos/run").write_text(RUN)
     (stage.desk / "photos/run").chmod(0o755)
     said = stage.picluster("up", "--yes", most_s=150.0).text
-    assert f"photos.home → {WEB}" in said
+    assert "http://photos.local/" in said
     stage.until(lambda: {opened(stage) for _ in range(9)} == set(stage.names), "all Pis answer")
     assert "3 of 3" in opened(stage, WEB)
     root = opened(stage, WEB, "/home-root.crt")

@@ -53,6 +53,8 @@ FOREIGN_NAME = "This page does not answer under this name. Use an address, or ad
 Listener = socket.socket
 Answer = Callable[[str], Page]
 """Returns the page for a path, such as `/metrics`."""
+AnswerByName = Callable[[str, str], Page | None]
+"""Gets a request's host in lower case, and its path with the query. Returns None to leave it to `Answer`."""
 
 
 def listen(port: int, host: str = "") -> Listener:
@@ -91,10 +93,12 @@ class PageServer:
         serves: Callable[[str], bool] = lambda _: True,
         longest_s: float = LONGEST_S,
         clients: HomeClients = AT_HOME,
+        by_name: AnswerByName = lambda _host, _target: None,
     ) -> None:
         """`serves` decides at which local addresses it answers; `longest_s` limits a connection's time."""
         self._listener = listener
         self._answer = answer
+        self._by_name = by_name
         self._serves = serves
         self._clients = clients
         self._longest_s = longest_s
@@ -267,7 +271,7 @@ class PageServer:
         try:
             if connection.channel.fileno() >= 0:
                 method, target = _parse_request_line(head)
-                page = self._refuse_stranger(connection.address, head) or self._choose_page(method, target, len(head))
+                page = self._refuse_stranger(connection.address, head) or self._choose_page(method, target, head)
                 answer = _encode_response(page, with_text=method != "HEAD")
         finally:
             self._answers.put((connection, answer))
@@ -277,22 +281,20 @@ class PageServer:
         """A request without a host passes: the checks of load balancers name none, and browsers always do."""
         if not self._clients.admits(address):
             return Page(FOREIGN_CLIENT, status=HTTPStatus.FORBIDDEN)
-        hosts = (host.decode("latin-1").strip() for host in HOST_HEADER.findall(head))
-        return None if all(map(self._clients.knows, hosts)) else Page(FOREIGN_NAME, status=HTTPStatus.FORBIDDEN)
+        return None if all(map(self._clients.knows, _list_hosts(head))) else Page(FOREIGN_NAME, status=HTTPStatus.FORBIDDEN)
 
-    def _choose_page(self, method: str, target: str, length: int) -> Page:
-        """Return the page for the path `target`, or an error page if the request is too long, malformed, or neither GET nor
-        HEAD.
+    def _choose_page(self, method: str, target: str, head: bytes) -> Page:
+        """Return the page for `target`, or an error page if the request is too long, malformed, or neither GET nor HEAD.
 
-        `method` is empty for a malformed request, and `length` is the size of its header in bytes.
+        `method` is empty for a malformed request, and `head` is its header.
         """
-        if length > LARGEST_REQUEST:
+        if len(head) > LARGEST_REQUEST:
             return _make_error_page(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
         if not method:
             return _make_error_page(HTTPStatus.BAD_REQUEST)
         if method not in ("GET", "HEAD"):
             return _make_error_page(HTTPStatus.METHOD_NOT_ALLOWED)
-        return self._answer(target)
+        return self._by_name(next(iter(_list_hosts(head)), "").lower(), target) or self._answer(target.partition("?")[0])
 
 
 @contextmanager
@@ -302,13 +304,14 @@ def serve_in_background(
     serves: Callable[[str], bool] = lambda _: True,
     longest_s: float = LONGEST_S,
     clients: HomeClients = AT_HOME,
+    by_name: AnswerByName = lambda _host, _target: None,
 ) -> Iterator[PageServer]:
     """Serve HTTP in a separate thread within the block, and close the listener afterwards.
 
     `answer` gives the page for a path. `serves` tells whether a connection to a local address is accepted. A connection is
     closed after `longest_s`.
     """
-    server = PageServer(listener, answer, serves, longest_s, clients)
+    server = PageServer(listener, answer, serves, longest_s, clients, by_name)
     thread = Thread(target=server.run, name="pages", daemon=True)
     thread.start()
     try:
@@ -334,18 +337,21 @@ def _reset_connection(channel: socket.socket) -> None:
     channel.close()
 
 
-def _parse_request_line(head: bytes) -> tuple[str, str]:
-    """Return the method and path of a request. Both are empty if it is no HTTP/1 request (RFC 9112, section 3).
+def _list_hosts(head: bytes) -> list[str]:
+    return [host.decode("latin-1").strip() for host in HOST_HEADER.findall(head)]
 
-    The query is dropped.
-    """
+
+def _parse_request_line(head: bytes) -> tuple[str, str]:
+    """Return the method of a request, and its path with the query. Both are empty if it is no HTTP/1 request (RFC 9112,
+    section 3)."""
     fields = head.partition(b"\r\n")[0].decode("latin-1").split(" ")
     if len(fields) != 3 or not fields[2].startswith("HTTP/1."):
         return "", ""
     try:
-        return fields[0], urlsplit(fields[1]).path or "/"
+        url = urlsplit(fields[1])
     except ValueError:
         return "", ""
+    return fields[0], (url.path or "/") + (f"?{url.query}" if url.query else "")
 
 
 def _make_error_page(status: HTTPStatus) -> Page:
@@ -364,5 +370,6 @@ def _encode_response(page: Page, *, with_text: bool) -> bytes:
         "X-Content-Type-Options: nosniff",
         "Connection: close",
     ]
+    lines += [f"Location: {page.location}"] if page.location else []
     lines += ["Allow: GET, HEAD"] if page.status == HTTPStatus.METHOD_NOT_ALLOWED else []
     return "\r\n".join([*lines, "", ""]).encode("latin-1") + (text if with_text else b"")

@@ -9,6 +9,7 @@ from functools import partial
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import QUIET_S, CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
+from picluster.core.local_names import LocalNames
 from picluster.core.model.serialization import Plain
 from picluster.errors import PowerError
 from picluster.monitoring.web.page_access import is_served_at
@@ -37,6 +38,7 @@ def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
     """Answer HTTP requests, and keep the move counters in step with the other nodes, until the companion ends."""
     from picluster.core.system.network.home_clients import HomeClients  # noqa: PLC0415
     from picluster.core.system.network.http_server import listen, serve_in_background  # noqa: PLC0415  only nodes that serve pages need it
+    from picluster.monitoring.web.named_pages import Redirects  # noqa: PLC0415
     from picluster.monitoring.web.routes import Routes  # noqa: PLC0415
     from picluster.monitoring.web.worker.move_counts import CounterSync  # noqa: PLC0415
 
@@ -45,8 +47,13 @@ def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
     counter_sync = CounterSync(place.node.name, place.inventory, http, fetch_counters)
     listener = listen(http.port or place.node.port, host)
     clients = HomeClients((*http.clients, *filter(None, [place.inventory.subnet])), http.names)
+    redirects = Redirects((place.inventory.setting(LocalNames) or LocalNames()).names)
     with serve_in_background(
-        listener, routes.page, partial(is_served_at, networks=http.networks), clients=clients
+        listener,
+        routes.page,
+        partial(is_served_at, networks=http.networks),
+        clients=clients,
+        by_name=lambda host, target: redirects.find_redirect(host, target) or routes.page_by_name(host, target),
     ) as server:
         while not watch.ended:
             server.run_between_answers(routes.update_counters)

@@ -1,0 +1,49 @@
+"""The packet rules that make `http://wiki.local/` open an app that has another port than 80.
+
+They pass port 80 of the app's address to the status page's server, which redirects to the app's own port
+(`picluster.monitoring.web.named_pages`). So the app is reached in no new way. At its own address, HAProxy redirects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from picluster.core.home_network import PRIVATE_NETWORKS
+from picluster.core.local_names import LocalNames
+from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.model.services import Service, slice_of
+from picluster.runtime.rules.rule_file import GROUP, Table, format_set
+from picluster.services.firewall.address_owners import Ports, is_in_node_network, list_declared_ports
+from picluster.sites.local_names import HTTP, find_page_port
+
+NAMES = Table("ip picluster_names")
+HOOKS = {"redirect_80": "nat hook prerouting priority -90"}
+"""After the published ports of Podman and Docker, at -100: the first translation counts."""
+
+
+def list_redirect_rules(inventory: Inventory, services: Sequence[Service]) -> Iterator[str]:
+    """`services` are those of the node."""
+    setting = inventory.setting(LocalNames)
+    named = {local.address for local in (setting.names if setting else ()) if local.app and local.port}
+    subnet = inventory.subnet
+    clients = [subnet] if subnet and subnet.version == 4 else [one for one in PRIVATE_NETWORKS if one.version == 4]
+    rules = []
+    for floating in inventory.configuration.addresses:
+        own = [service for service in services if service.address == floating.name]
+        is_wanted = own and str(floating.address) in named and _is_port_80_unused(inventory, floating)
+        if is_wanted and (port := find_page_port(inventory, floating.name)):
+            request = f"ip daddr {floating.address} tcp dport {HTTP}"
+            # After a failed update or a rollback, a version may run that listens there itself.
+            rules += [NAMES.rule("redirect_80", f"{request} {GROUP} accept", f"slice {slice_of(one.name)}") for one in own]
+            source = f'ip saddr {format_set(clients)} iifname != "podman*" fib daddr type local'
+            rules.append(NAMES.rule("redirect_80", f"{request} {source} dnat to {floating.address}:{port}"))
+    if rules:
+        yield from (*NAMES.declare(HOOKS), *rules)
+
+
+def _is_port_80_unused(inventory: Inventory, floating: FloatingAddress) -> bool:
+    """A program in the node's network may listen at any port."""
+    services = inventory.services_of(floating.name)
+    if floating.address.version != 4 or floating.was or floating.leads_to_sites or any(map(is_in_node_network, services)):
+        return False
+    return not Ports(list_declared_ports(services)).include("tcp", HTTP)
