@@ -16,10 +16,11 @@ OWN_DNS_ADVICE = "In your router, set your own DNS service as the only DNS serve
 
 
 def check_site_names(evidence: Evidence) -> Iterator[Finding]:
-    """Yield findings on whether the name of each site resolves to the reverse proxy's address.
+    """Yield findings on the names in `.local`, and on whether each site's own resolves to the reverse proxy's address.
 
-    The names were looked up on the controller, which usually asks the same DNS server as other devices.
+    The latter were looked up on the controller, which usually asks the same DNS server as other devices.
     """
+    yield from _check_local_names(evidence)
     lookups = evidence.find_gathered(ResolvedSiteNames)
     if lookups is None:
         return
@@ -36,7 +37,7 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
             yield warning(f"{name} resolves to {' and '.join(wrong_addresses)}", fix)
 
 
-def check_local_names(evidence: Evidence) -> Iterator[Finding]:
+def _check_local_names(evidence: Evidence) -> Iterator[Finding]:
     """Yield the names in `.local`, and those that other devices have. These are no fault: links do without them."""
     snapshot = choose_best_snapshot(evidence)
     names = snapshot.local_names if snapshot else ()
@@ -70,8 +71,7 @@ def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Fin
 
 PART = Checks(
     (
-        Check("site names", "services", "devices open a site by its name", check_site_names),
-        Check("local names", "services", "apps and sites open by a name in .local", check_local_names),
+        Check("site names", "services", "devices open apps and sites by name", check_site_names),
         Check("site ports", "services", "the reverse proxy needs ports 80 and 443", for_each_node(check_ports)),
     )
 )

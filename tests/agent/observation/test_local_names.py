@@ -5,7 +5,7 @@ from picluster.failover.wire.fragments import split_into_fragments
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode, Signs
 from picluster.monitoring.web.routes import Routes
 from picluster.provision.facts import Facts
-from picluster.sites.checks import check_local_names
+from picluster.sites.checks import check_site_names
 from tests.agent.support.workbench import Bench
 
 WIKI = """
@@ -38,7 +38,7 @@ def test_a_taken_name_reaches_peers_snapshots_and_doctor_and_is_no_fault():
     snapshot = bench.agent.build_snapshot("")
     assert (tuple(list_owners(bench)), snapshot.health) == (TAKEN, health)
     evidence = Evidence([ExaminedNode("pi1", Facts(), Signs(), snapshot)])
-    assert [finding.seen for finding in check_local_names(evidence)][1:] == [
+    assert [finding.seen for finding in check_site_names(evidence)][1:] == [
         "wiki.local does not open wiki, because the device at 10.77.0.20 has that name"
     ]
 
