@@ -113,6 +113,7 @@ COVERED = {
     "reach/test_site_outage": "sites notifications",
     "reach/test_who_gets_in": "apps/recipes services/firewall monitoring/web sites",
     "reach/test_witness": "services/witness sites",
+    "reach/test_names": "discovery sites monitoring/web",
     "screens/test_ten_apps": "core/console core/texts controller/plan monitoring/doctor",
     "services/test_arm_kernel": "volumes/system failover/system",
     "services/test_backup": "backup",

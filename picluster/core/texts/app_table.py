@@ -17,6 +17,7 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.app_rows import list_app_rows
 from picluster.core.texts.layout import format_table
+from picluster.core.texts.links import localize_url
 
 NO_SUCCESSOR = "no failover"
 PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}
@@ -87,4 +88,5 @@ def _describe_copy(view: ServiceView) -> str:
 
 def _find_link(snapshot: ClusterSnapshot, view: ServiceView) -> str:
     floating = snapshot.find_address(view.address)
-    return next(iter(view.sites), "") or view.link or (floating.address if floating else "")
+    link = localize_url(snapshot.local_names, next(iter(view.sites), "") or view.link, view.app_name)
+    return link or (floating.address if floating else "")

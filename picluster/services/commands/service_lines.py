@@ -23,6 +23,7 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.app_rows import LAYER_CODES, list_app_rows
 from picluster.core.texts.app_table import build_app_row, format_app_table, has_one_copy, list_calm_apps, list_exposed_apps
+from picluster.core.texts.links import find_link, localize_url
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.core.texts.service_data import describe_copy_age
 from picluster.core.texts.services import (
@@ -177,9 +178,9 @@ def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceV
         )
         yield from (f"{one.fix[0].lower()}{one.fix[1:]}" for one in warnings if service.name in one.services and one.fix)
     if service.sites:
-        yield f"open it: {', '.join(service.sites)}"
+        yield f"open it: {', '.join(localize_url(snapshot.local_names, site) for site in service.sites)}"
     elif name == service.app and (floating := snapshot.find_address(service.address)):
-        yield f"open it: {service.link}" if service.link else f"its address is {floating.address}"
+        yield f"open it: {find_link(snapshot, service)}" if service.link else f"its address is {floating.address}"
 
 
 def _describe_failover_and_fixes(snapshot: ClusterSnapshot, service: ServiceView) -> tuple[str, ...]:

@@ -164,6 +164,7 @@ ROWS = (
         interface=('"eth0"', '"wlan0"'),
         port=("7700", "7800"),
     ),
+    *rows("network", SITE, local_names=("false", "true")),
     *rows("quorum", "", voters=('["pi1"]', '["pi3"]')),
     *rows("quorum", f'{GATEWAY}quorum = {{ voters = ["pi1", "pi2"], two_node = "gateway" }}', two_node=('"gateway"',)),
     *rows(
