@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from picluster.apps.compose.draft import Stack
 from picluster.apps.compose.section import Reasons, Section
 from picluster.core.frozen import replace
-from picluster.inventory.apps import Weight
+from picluster.inventory.apps import Weight, part_name
 from picluster.inventory.images.builds import BUILT_PREFIX, BUILT_SUFFIX, Build, BuildSecret, is_built_image
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import quote_value
@@ -38,15 +38,16 @@ def read_builds(services: Mapping[str, Section], stack: Stack) -> tuple[Build, .
     """Return a build for each image that `up` builds.
 
     Services with equal settings share one image. So does a service without `build` that names the `image` of another.
+    `services` includes the stopped ones, which may still describe the image of others.
     """
     builds: dict[Build, Build] = {}
     images: dict[str, str] = {}
     by_written_image: dict[str, Build] = {}
 
     def add_service(name: str, settings: Build) -> None:
-        service = stack.service_names[name]
+        running = (stack.service_names[name],) if name in stack.service_names else ()
         build = builds.get(settings) or replace(settings, image=settings.image or _name_image(name, stack))
-        builds[settings] = replace(build, services=(*build.services, service))
+        builds[settings] = replace(build, services=(*build.services, *running))
         images[name] = build.image
 
     for name, section in services.items():
@@ -63,11 +64,12 @@ def read_builds(services: Mapping[str, Section], stack: Stack) -> tuple[Build, .
         shared = by_written_image.get(_complete_name(section.read_text("image") or ""))
         if shared and name not in images and name not in stack.target.part_images:
             add_service(name, shared)
-    return tuple(builds.values())
+    return tuple(build for build in builds.values() if build.services)
 
 
 def _name_image(name: str, stack: Stack) -> str:
-    return f"{BUILT_PREFIX}{stack.service_names[name]}{BUILT_SUFFIX}"
+    service = stack.service_names.get(name) or part_name(stack.target.name, name, stack.target.main)
+    return f"{BUILT_PREFIX}{service}{BUILT_SUFFIX}"
 
 
 def _complete_name(image: str) -> str:

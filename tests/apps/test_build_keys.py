@@ -49,6 +49,11 @@ def test_services_share_an_image_by_equal_settings_or_by_its_name(desk):
     assert list(images.values()) == [BUILT, BUILT, BUILT, "localhost/news-other:built"]
 
 
+def test_a_stopped_service_still_describes_the_image_of_others(desk):
+    builds, images, _ = read(desk, "web: {build: ., image: shop, scale: 0}, job: {image: shop}, idle: {build: a, scale: 0}")
+    assert ([build.services for build in builds.values()], images) == ([("news-job",)], {"news-job": BUILT})
+
+
 @pytest.mark.parametrize(
     ("keys", "pinned", "is_built", "note"),
     [

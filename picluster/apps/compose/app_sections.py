@@ -200,7 +200,7 @@ def _read_app(
     except ProjectFileError as error:
         table.add("compose", error.problem, f"{error.fix}. To remove the app, run picluster services remove {name}")
     else:
-        if target.main and target.main not in imported.names:
+        if target.main and target.main not in (*imported.names, *imported.stopped):
             wrong = f"the Compose file has no service {quote_value(target.main)}"
             table.add("main", wrong, suggest_option(target.main, imported.names))
         address_name = name if build_address_keys(keys) else address
@@ -496,7 +496,7 @@ def _read_service_overrides(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
     if not isinstance(changes, dict) or not all(isinstance(keys, dict) for keys in changes.values()):
         draft.table.add("services", "expected sections", f"Put the keys under [apps.{draft.name}.services.{names[0]}]")
         return {}
-    for name in changes.keys() - set(names):
+    for name in changes.keys() - {*names, *draft.imported.stopped}:
         place = (*draft.table.path, "services", name)
         draft.table.findings.add(place, f"the Compose file has no service {quote_value(name)}", suggest_option(name, names))
     return changes
@@ -542,7 +542,7 @@ def _build_app_source(
         posixpath.normpath(draft.keys["compose"]),
         {path: keys for path, keys in sections.items() if path[0] != "services"},
         imported.exports,
-        timers=read_timers(draft.table, dict(zip(imported.names, specs, strict=True)), draft.system_zone),
+        timers=read_timers(draft.table, dict(zip(imported.names, specs, strict=True)), draft.system_zone, imported.stopped),
         log_allowances_mb={
             service.name: service.log_allowance_mb for service in imported.services if service.log_allowance_mb is not None
         },

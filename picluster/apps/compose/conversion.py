@@ -29,6 +29,7 @@ from picluster.apps.compose.network import (
     note_docker_addresses,
     read_networks,
 )
+from picluster.apps.compose.resources import read_replicas
 from picluster.apps.compose.section import ConversionNotes, Section
 from picluster.apps.compose.service import ADD_AS_APP, read_service
 from picluster.apps.compose.shared_folders import add_image_volumes, add_volumes_from, merge_nested_volumes
@@ -90,6 +91,8 @@ class ConvertedProject:
     data_sources: frozenset[str]
     """The paths beside the Compose file that become a part of a volume."""
     builds: tuple[Build, ...]
+    stopped: tuple[str, ...]
+    """The services of the Compose file that have no replicas, and are therefore not among `names`."""
 
 
 def convert_document(
@@ -111,6 +114,7 @@ def convert_document(
         notes.add_mistake(("services",), f"the file has more than {MOST_SERVICES} services", "Split it into several files")
         notes.raise_if_any()
     services = {name: section for name, section in all_services.items() if _can_convert_service(name, section, stack)}
+    stopped = _remove_stopped_services(services, notes)
     stack.network_owners = _resolve_network_owners(services, notes)
     for name in services:
         stack.add_service(name, alone=len(all_services) == 1)
@@ -118,7 +122,7 @@ def convert_document(
     _read_declared_files(top, stack)
     read_networks(top, services, stack)
     read_dependencies(all_services, services, stack)
-    builds = read_builds(services, stack)
+    builds = read_builds({name: keys for name, keys in all_services.items() if name in (*services, *stopped)}, stack)
     built_images = {service: build.image for build in builds for service in build.services}
     drafts = []
     for name, section in services.items():
@@ -160,6 +164,7 @@ def convert_document(
         stack.file_texts | stack.copies,
         frozenset(stack.data_sources),
         builds,
+        stopped,
     )
 
 
@@ -188,6 +193,18 @@ def _bind_ports_to_floating_address(services: Sequence[ServiceDraft], target: Co
     for draft in services if target.own_ports and not is_node_called else ():
         if draft.ports:
             draft.has_ports_at_address = True
+
+
+def _remove_stopped_services(services: dict[str, Section], notes: ConversionNotes) -> tuple[str, ...]:
+    """Remove the services with `replicas: 0`, and return their names. If no service would be left, all stay."""
+    names = tuple(name for name, section in services.items() if read_replicas(section) == "0")
+    if len(names) == len(services):
+        return ()
+    for name in names:
+        section = services.pop(name)
+        notes.add_difference(section.path, "it has 0 replicas, so it does not run", "The files in its mounts are kept")
+        section.skip(*section.keys)
+    return names
 
 
 def _resolve_network_owners(services: dict[str, Section], notes: ConversionNotes) -> dict[str, str]:

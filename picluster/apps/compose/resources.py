@@ -70,9 +70,19 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
             "a Pi has no GPU or similar device that a container could reserve",
             "Check whether the service works without it",
         )
-    replica_counts = [deploy.read_text("replicas"), section.read_text("scale")]
-    if (number := replica_counts[0] or replica_counts[1]) not in (None, "1"):
+    deploy.read_text("replicas")  # for the notes on its variables
+    if (number := read_replicas(section)) == "0":
+        fix = "To stop it, run picluster stop with the app's name"
+        section.notes.add_unsupported(section.path, "it keeps running, since an app needs one service with a replica", fix)
+    elif number != "1":
         section.notes.add_difference(section.path, f"Compose starts {number} instances", "picluster starts one")
+
+
+def read_replicas(section: Section) -> str:
+    """Return how many containers Compose starts for the service."""
+    replicas = section.peek().read_section("deploy").read_text("replicas")
+    scale = section.read_text("scale")
+    return (replicas or scale or "1").strip()
 
 
 def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraft) -> None:

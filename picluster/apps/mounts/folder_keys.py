@@ -55,7 +55,7 @@ def read_folders(
 
     A folder that `volumes` puts into one of the `shares` is added to the shares of its services.
     """
-    places = _place_folders(table, imported.volumes)
+    places = _place_folders(table, imported.volumes, has_all_mounts=not imported.stopped)
     for service in imported.services:
         paths = dict.fromkeys(places[mount.volume].path for mount in service.mounts if mount.volume in places)
         service.shares += [
@@ -74,9 +74,9 @@ def read_folders(
     return folders
 
 
-def _place_folders(table: Table, volumes: Sequence[Volume]) -> dict[str, DataFolder]:
+def _place_folders(table: Table, volumes: Sequence[Volume], *, has_all_mounts: bool) -> dict[str, DataFolder]:
     """Return the volume and path of each mounted folder, as the keys `volume`, `folders` and `volumes` say; record
-    mistakes."""
+    mistakes. Without `has_all_mounts`, the keys may also name the folders of stopped services."""
     app = table.path[-1]
     own_volume = table.read_string("volume", quote_value(app)) or app
     renamed_folders = table.read_string_table("folders", '{ "new-name" = "old-name" }')
@@ -85,7 +85,8 @@ def _place_folders(table: Table, volumes: Sequence[Volume]) -> dict[str, DataFol
     for key, entries in (("folders", renamed_folders), ("volumes", explicit_places)):
         for folder, place in entries.items():
             relative = place.removeprefix("/") if key == "volumes" else place
-            if folder not in known_folders and not any(folder == volume.origin != "" for volume in volumes):
+            is_known = folder in known_folders or any(folder == volume.origin != "" for volume in volumes)
+            if has_all_mounts and not is_known:
                 fix = suggest_option(folder, known_folders) if known_folders else "Delete it"
                 table.add(key, f"the Compose file does not mount the folder {quote_value(folder)}", fix)
             elif (key, place) == ("folders", ""):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zoneinfo
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 from picluster.core.timed_commands import TIMEOUT_S, TimedCommand
@@ -18,9 +18,15 @@ SHELL_OPERATORS = (">", ">>", "<", "|", "||", "&&", ";", "2>", "2>&1")
 LONGEST_TIMEOUT_S = 7 * 86_400
 
 
-def read_timers(app: Table, parts: Mapping[str, ServiceSpec], system_zone: str) -> tuple[TimedCommand, ...]:
-    """Read an app's scheduled commands. `parts` has the app's services by their names in the Compose file."""
-    sections = app.named_sections("timers", "cron")
+def read_timers(
+    app: Table, parts: Mapping[str, ServiceSpec], system_zone: str, stopped: Collection[str]
+) -> tuple[TimedCommand, ...]:
+    """Read an app's scheduled commands. `parts` has the app's services by their names in the Compose file.
+
+    The commands of `stopped` services are left out.
+    """
+    all_sections = app.named_sections("timers", "cron").items()
+    sections = {name: one for name, one in all_sections if not stopped or one.read_string("service", '"web"') not in stopped}
     timers = tuple(
         TimedCommand(
             app.path[-1],
