@@ -15,6 +15,7 @@ from picluster.apps.commands.image_check import ImageCheck
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.commands.shared_notes import describe_notes_of_one_app
+from picluster.apps.commands.shown_notes import record_shown_notes
 from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.docker_tools import has_only_tools
 from picluster.apps.mounts.decisions import describe_mounts
@@ -69,6 +70,8 @@ def add_app(
     if not dry_run:
         planned.sites.write_secrets()
     backup_file = None if dry_run else replace_file(path, document.encode(text))
+    if not dry_run:
+        record_shown_notes(path, after, [name])
     if as_json:
         print(json.dumps(_build_json_report(path, planned, has_images=images.are_usable(name)), indent=2))
         return 0

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from picluster.apps.commands.first_backup import add_first_backup
+from picluster.apps.commands.shown_notes import record_shown_notes
 from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.moves.commands.docker_survey import DockerSurvey
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
@@ -64,6 +65,7 @@ def add_apps(
         text, backup_lines = add_first_backup(path, document.text, text) if text else ("", [])
         if text and not dry_run:
             replace_file(path, document.encode(text))
+            record_shown_notes(path, final_proposal.inventory, [app.name for app in final_proposal.apps])
         # The report reads the fetched files, which a dry run deletes at the end.
         if as_json:
             _print_json(offer, final_proposal)
