@@ -107,6 +107,8 @@ CASES = [
     Case("escape of TOML 1.1", 'name = "home"', r'name = "h\x6fme"', "cluster.name", "name = ", r"\x is not allowed"),
     Case("number without end", "epoch = 1", "epoch = " + "1" * 5_000, "", None, "not valid TOML"),
     Case("brackets without end", "epoch = 1", "epoch = " + "[" * 5_000, "", None, "nested too deeply"),
+    Case("key without end", "epoch = 1", "a." * 5_000 + "a = 1", "", "a.a.a", "more than 100 parts"),
+    Case("quoted key without end", "epoch = 1", '"=".' * 5_000 + "a = 1", "", '"=".', "more than 100 parts"),
     # keys and types
     Case("unknown section", "[failover]", "[failovers]", "failovers", "[failovers]", "Perhaps you mean failover"),
     Case("unknown key", "epoch = 1", "epok = 1", "cluster.epok", "epok", "Perhaps you mean epoch"),

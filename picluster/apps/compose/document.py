@@ -161,7 +161,7 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
     One command reads the inventory several times. So the result is shared, and must not be changed.
     """
     if len(text) > LONGEST_DOCUMENT:
-        raise _make_error(source, None, f"it has more than {LONGEST_DOCUMENT:_} characters", "Specify a Compose file")
+        raise _make_error(source, None, f"it has more than {LONGEST_DOCUMENT:,} characters", "Specify a Compose file")
     loader = None
     try:
         loader = _Loader(text)

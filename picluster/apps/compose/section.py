@@ -122,7 +122,7 @@ class ConversionNotes:
         self._value_count += values
         self._character_count += characters
         if self._value_count > MOST_VALUES or self._character_count > MOST_CHARACTERS:
-            problem = f"when expanded, the file has more than {MOST_VALUES:_} values or {MOST_CHARACTERS:_} characters"
+            problem = f"when expanded, the file has more than {MOST_VALUES:,} values or {MOST_CHARACTERS:,} characters"
             raise InventoryError([self._make_note(path, problem, "Split it into several files")])
 
     def _advise_on_unset_variable(self, name: str) -> str:

@@ -64,7 +64,7 @@ def interpolate_variables(text: str, values: Mapping[str, str], missing: list[st
             parts.append("$")
         length += len(parts[-1])
         if length > LONGEST:
-            raise ValueError(f"its variables make it longer than {LONGEST:_} characters")
+            raise ValueError(f"its variables make it longer than {LONGEST:,} characters")
     return "".join(parts) + text[position:]
 
 

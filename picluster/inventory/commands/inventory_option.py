@@ -128,9 +128,10 @@ def _has_secrets(path: Path) -> bool:
 
 
 def _is_inventory(path: Path) -> bool:
-    """Return whether the file has a section `[cluster]`, even if it has mistakes."""
+    """Return whether the file has a section `[cluster]`, even if it has mistakes or is too large."""
     with suppress(OSError):
-        if path.is_file() and path.stat().st_size <= MAX_INVENTORY_BYTES:
-            lines = decode(path.read_bytes(), str(path), lenient=True).text.splitlines()
+        if path.is_file():
+            with path.open("rb") as file:
+                lines = decode(file.read(MAX_INVENTORY_BYTES), str(path), lenient=True).text.splitlines()
             return any(line.lstrip().startswith("[cluster]") for line in lines)
     return False

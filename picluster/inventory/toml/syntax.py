@@ -29,6 +29,7 @@ TOKEN = re.compile(
 )
 """Strings, comments, brackets and line ends. A string that is never closed matches too, so that the text is read once."""
 ESCAPE = re.compile(r"\\.", re.DOTALL)
+MOST_KEY_PARTS = 100
 NEWER_HELP = "Use the picluster version that wrote it, or newer; on nodes, `picluster upgrade` installs it"
 SYNTAX_HELP = (
     'Put text in double quotes and lists in [ ]. Start a section with a line such as [nodes.pi1], and a comment with "#"'
@@ -44,6 +45,8 @@ def parse_toml(text: str, source: str) -> dict[str, Any]:
 
     Raises InventoryError if the text is not valid TOML 1.0, or has a later format than this program knows.
     """
+    if long_key := _find_long_key(text, source):
+        raise InventoryError([long_key])
     try:
         tables = tomllib.loads(text)
     except RecursionError:
@@ -60,6 +63,17 @@ def parse_toml(text: str, source: str) -> dict[str, Any]:
         else:
             return {key: value for key, value in tables.items() if key != "format" or type(value) is not int}
     raise InventoryError([mistake])
+
+
+def _find_long_key(text: str, source: str) -> Mistake | None:
+    """`tomllib` needs time and memory that grow with the square of a dotted key's length."""
+    if all(line.count(".") < MOST_KEY_PARTS for line in text.split("\n")):
+        return None
+    bare_text = TOKEN.sub(lambda token: "," * (token[0][0] in ",[]{}") + "\n" * token[0].count("\n"), text)
+    for number, line in enumerate(bare_text.split("\n"), 1):
+        if any(piece.count(".") >= MOST_KEY_PARTS for piece in re.split("[=,]", line)):
+            return Mistake(source, number, "", f"this key has more than {MOST_KEY_PARTS} parts", "Delete or correct it")
+    return None
 
 
 def _explain_syntax_error(message: str, text: str, source: str) -> Mistake:

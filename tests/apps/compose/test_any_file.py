@@ -191,8 +191,8 @@ def many(pattern, number):
     [
         (f"services: {{{many('s{}: {{image: a}}', 101)}}}", "more than 100 services"),
         (f"services: {{a: {{image: a, volumes: [{many('./{0}:/{0}', 201)}]}}}}", "more than 200 volumes"),
-        (f"x-a: &a {{image: a, dns: [{many('{}', 200)}]}}\nservices: {{{many('s{}: *a', 99)}}}", "more than 10_000 values"),
-        (f"x-a: &a {'a' * 30_000}\nservices: {{a: {{image: a, command: [{many('*a', 99)}]}}}}", "2_000_000 characters"),
+        (f"x-a: &a {{image: a, dns: [{many('{}', 200)}]}}\nservices: {{{many('s{}: *a', 99)}}}", "more than 10,000 values"),
+        (f"x-a: &a {'a' * 30_000}\nservices: {{a: {{image: a, command: [{many('*a', 99)}]}}}}", "2,000,000 characters"),
     ],
     ids=["services", "volumes", "values", "characters"],
 )

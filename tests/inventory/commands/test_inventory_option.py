@@ -206,3 +206,10 @@ def test_the_next_command_names_the_inventory_if_it_would_not_be_found(here: Pat
     assert format_up_command(Path("far/cabin.toml")) == 'picluster up "far/cabin.toml"'
     put("cabin.toml")
     assert format_up_command(Path("home.toml")) == 'picluster up "home.toml"'
+
+
+@pytest.mark.usefixtures("here")
+def test_an_inventory_that_is_too_large_is_not_called_missing(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("home.toml").write_text("[cluster]\n" + "# padding\n" * 200_000)
+    assert main(["check"]) == 2
+    assert "larger than 1 MiB" in capsys.readouterr().err
