@@ -203,11 +203,13 @@ class OldFolders:
 
     @cached_property
     def _folder_ties(self) -> list[list[str]]:
-        return [
-            [use.project for use in uses if use.project in self.moving and self._is_local_folder(use.path)]
-            for folder, uses in self._uses_by_folder.items()
-            if not self.explain_staying(folder)
-        ]
+        """The projects that see one path. Those in two subfolders are tied only by way of one that mounts both."""
+        ties = []
+        for folder, all_uses in self._uses_by_folder.items():
+            uses = [use for use in all_uses if use.project in self.moving and self._is_local_folder(use.path)]
+            for path in () if self.explain_staying(folder) else dict.fromkeys(use.path for use in uses):
+                ties.append([use.project for use in uses if is_within(path, use.path)])
+        return ties
 
     @cached_property
     def _tied_to_machine(self) -> set[str]:

@@ -285,19 +285,26 @@ class _Planner:
         )
 
     def _list_earlier_folders(self, source: str) -> list[PlacedFolder]:
-        """Return the copied folders that belong with this one: those of the app's group, or else those of other apps."""
+        """Return the copied folders that belong with this one: those of the app's group, or else overlapping ones."""
         folders = [
             placed
             for placed in self._placed_folders
             if placed.place and placed.source and self._old_folders.are_one_folder(placed.source, source)
         ]
         partners = {app.name for app in self._earlier_partners}
-        return [placed for placed in folders if placed.app.name in partners] or folders
+        overlapping = [placed for placed in folders if paths_overlap(placed.source, source)]
+        return [placed for placed in folders if placed.app.name in partners] or overlapping
 
     def _name_other_users(self, source: str, earlier: Sequence[PlacedFolder]) -> str:
-        projects = {use.project for use in self._old_folders.list_sharing_uses(source)}
-        projects = projects.intersection(self._partners) - {self._app.project}
+        """Name the apps that see files of this folder. If one mounts a folder around it, that is named too."""
+        uses = self._old_folders.list_sharing_uses(source)
+        uses = [use for use in uses if use.project in self._partners and use.project != self._app.project]
+        direct_uses = [use for use in uses if paths_overlap(use.path, source)]
+        projects = {use.project for use in direct_uses or uses}
         names = {self._moved_projects[name].name if name in self._moved_projects else name for name in projects}
+        if len(names) == 1 and len(direct_uses) == 1 and any(use.project not in projects for use in uses):
+            outer = direct_uses[0].path
+            return names.pop() + ("" if is_within(outer, source) else f", which mounts all of {outer}")
         return join_first_few(sorted(names)) or (earlier[0].app.name if earlier else "")
 
     def _place_in_own_volume(self, volume: Volume, source: str) -> None:
