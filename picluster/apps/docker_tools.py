@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 
 from picluster.apps.compose.app_sections import explain_docker_tool
@@ -10,6 +11,9 @@ from picluster.apps.compose.project import ComposeProject
 from picluster.apps.compose.section import ConversionNotes, Section
 from picluster.apps.compose.start_order import COMPLETED
 from picluster.inventory.images.known_images import ImageRole, find_known_image
+
+SOCKET_PROXY_URL = re.compile(r"(?:tcp|http)://[\w-]+:2375\b")
+"""Docker's API at a name without a domain, as a container has."""
 
 
 def find_tools(images: Mapping[str, str], parts_with_socket: Collection[str]) -> dict[str, str]:
@@ -50,10 +54,17 @@ def _find_project_tools(project: ComposeProject) -> dict[str, str]:
     services = Section(ConversionNotes(document, project.variables), document.content).read_sections("services")
     images = {part: section.read_text("image") or "" for part, section in services.items()}
     sources = {part: _list_mount_sources(section) for part, section in services.items()}
-    tools = find_tools(images, [part for part in services if any("docker.sock" in source for source in sources[part])])
+    with_socket = [part for part in services if any("docker.sock" in source for source in sources[part])]
+    tools = find_tools(images, [*with_socket, *(part for part, section in services.items() if _calls_socket_proxy(section))])
     others = [part for part in services if part not in tools]
     served = {part: [tool for tool in tools if _prepares(part, tool, services)] for part in others}
     return tools | {part: f"it serves {served[part][0]}" for part in others if all(served.values())}
+
+
+def _calls_socket_proxy(service: Section) -> bool:
+    """Tell whether the service gets Docker's API from a container in one of its networks, which may be another project's."""
+    settings = (*service.read_pairs("environment").values(), *service.read_texts("command"))
+    return "networks" in service and any(SOCKET_PROXY_URL.search(setting or "") for setting in settings)
 
 
 def _prepares(part: str, tool: str, services: Mapping[str, Section]) -> bool:

@@ -54,6 +54,7 @@ VOLUME_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 MOST_VOLUMES = 200
 DOCKER_VOLUMES = "/var/lib/docker/volumes"
 DOCKER_SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
+PODMAN_SOCKET = "/run/podman/podman.sock"
 ENABLE_SOCKET_COMMAND = "picluster run --root -- systemctl enable --now podman.socket"
 FILE_NAME = re.compile(
     r".*\.(?:ya?ml|toml|json|ini|conf|config|cfg|cnf|env|txt|xml|properties|sh|sql|pem|crt|key|js|py|php|html?|lua|acl|csv"
@@ -89,10 +90,14 @@ def read_mounts(section: Section, draft: ServiceDraft, stack: Stack) -> None:
 
 def _read_volume_entries(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Add each entry of the service's `volumes` to the draft, whether it has the short or the long syntax."""
-    for number, entry in enumerate(section.read_entries("volumes")):
+    entries = list(section.read_entries("volumes"))
+    short_mounts = [_parse_short_syntax(entry)[:2] for entry in entries if isinstance(entry, str)]
+    for number, entry in enumerate(entries):
         path = (*section.path_of("volumes"), str(number))
         if isinstance(entry, str):
             source, target, options = _parse_short_syntax(entry)
+            if source in DOCKER_SOCKETS and (PODMAN_SOCKET, target) in short_mounts:
+                continue
             if entry.startswith(":"):
                 stack.notes.add_mistake(path, "there is nothing before the colon", 'Use the form "./config:/config"')
             _add_mount(draft, stack, path, (source, target, options))
@@ -351,12 +356,7 @@ def _add_absolute_mount(
     elif stack.target.is_app and stack.files.read_text(source) is not None:
         _add_relative_mount(draft, stack, path, (source, target, read_only))
     elif (is_file := stack.files.is_file(source)) or (is_file is None and _looks_like_file(source, target)):
-        notes.add_difference(
-            path,
-            f"{source} must exist on every node that may run it",
-            "Copy it there, or install it with `files`. If it is a folder, make it a volume",
-            Weight.LOSES_DATA if DATA_FILE_NAME.fullmatch(source) and not read_only else Weight.DOUBTFUL,
-        )
+        _warn_of_node_file(stack, path, source, read_only=read_only)
         draft.mounts.append(node_mount)
     else:
         if USUAL_MOUNT_POINT.match(source) and not stack.target.is_app:
@@ -378,7 +378,16 @@ def _find_docker_folder(source: str, *, read_only: bool) -> str:
 def _advise_on_socket(image: str, target: str) -> str:
     if instead := find_known_image(image).instead:
         return f"Use {instead} instead"
-    return f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE_SOCKET_COMMAND}`'
+    return f'If it needs one, replace this mount with "{PODMAN_SOCKET}:{target}", and run `{ENABLE_SOCKET_COMMAND}`'
+
+
+def _warn_of_node_file(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:
+    if DATA_FILE_NAME.fullmatch(source) and not read_only:
+        problem = f"{source} is a single file on the node, so it is not replicated, and must exist on every node"
+        stack.notes.add_difference(path, problem, "Mount its folder instead", Weight.LOSES_DATA)
+    else:
+        fix = "Copy it there, or install it with `files`. If it is a folder, make it a volume"
+        stack.notes.add_difference(path, f"{source} must exist on every node that may run it", fix, Weight.DOUBTFUL)
 
 
 def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:

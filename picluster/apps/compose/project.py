@@ -278,14 +278,17 @@ def load_project_beside(inventory: str, path: str) -> ComposeProject:
 
 
 def list_stack_folders(folder: Path) -> list[Path]:
-    """Return the subfolders that have a Compose file; none if the folder has one itself."""
+    """Return the subfolders that have a Compose file, or else those one level deeper, as in `GROUP/APP`. Return none if the
+    folder has one itself."""
 
     def has_compose_file(directory: Path) -> bool:
         with suppress(PiclusterError, OSError):
             return directory.is_dir() and bool(find_compose_file(directory))
         return False
 
-    return [] if not folder.is_dir() or has_compose_file(folder) else sorted(filter(has_compose_file, folder.iterdir()))
+    if not folder.is_dir() or has_compose_file(folder):
+        return []
+    return sorted(filter(has_compose_file, folder.iterdir())) or sorted(filter(has_compose_file, folder.glob("[!.]*/*")))
 
 
 def find_compose_file(path: Path) -> Path:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -193,8 +194,10 @@ class FolderSurvey(Survey):
     def __init__(self, path: Path, text: str, answers: Mapping[str, str], folder: Path) -> None:
         """List the stacks in `folder`, proxies first, and read the routes from their labels."""
         super().__init__(path, text, answers)
-        self._folder = folder
-        names = [stack.name for stack in list_stack_folders(folder)]
+        stacks = list_stack_folders(folder)
+        counts = Counter(stack.name for stack in stacks)
+        self._folders = {one.name if counts[one.name] == 1 else f"{one.parent.name}-{one.name}": one for one in stacks}
+        names = list(self._folders)
         proxies = ("proxy", "npm", *(name for name, known in read_known_images().items() if known.may_be_proxy))
         self.project_names = sorted(names, key=lambda name: not any(word in name for word in proxies))
         self._projects: dict[str, ComposeProject] = {}
@@ -215,7 +218,7 @@ class FolderSurvey(Survey):
 
     def _open_project(self, project_name: str) -> tuple[ComposeProject, AppFacts]:
         """Return the Compose files in the subfolder of this name, and empty facts, since no Docker is asked."""
-        return ComposeProject(find_compose_file(self._folder / project_name)), AppFacts()
+        return ComposeProject(find_compose_file(self._folders[project_name])), AppFacts()
 
     def _survey_folders(self, project_names: Sequence[str]) -> OldFolders:
         projects = {join_name_parts(name, ""): self._projects[name] for name in project_names if name in self._projects}
