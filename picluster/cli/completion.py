@@ -24,7 +24,7 @@ from picluster.cli.docs import find_manual_pages
 from picluster.cli.main import explain_unsupported_verb
 from picluster.cli.verbs import COMPOSE_WORDS, VERBS
 from picluster.core.console.command import Command
-from picluster.core.console.options import Completion, Declaration, Options, list_declarations, word
+from picluster.core.console.options import Arity, Completion, Declaration, Options, list_declarations, word
 
 FILES = "find . inventory -maxdepth 1 -name '[!.]*.toml' -exec grep -ls '^[^!-~]*\\[cluster\\]' '{}' + 2>/dev/null"
 INVENTORIES = f"{FILES} | sed 's|.*/||; s|\\.toml$||' | sort -u"
@@ -43,6 +43,12 @@ NAMES = "$(_picluster_inventories)"
 NODE_NAMES = "$(_picluster_nodes)"
 ADDRESS_NAMES = "$(_picluster_addresses)"
 SERVICE_NAMES = "$(_picluster_services)"
+NAME_OFFERS = {
+    Completion.INVENTORIES: NAMES,
+    Completion.NODES: NODE_NAMES,
+    Completion.ADDRESSES: ADDRESS_NAMES,
+    Completion.SERVICES: SERVICE_NAMES,
+}
 
 BASH = """{functions}
 _picluster_some() {{
@@ -70,8 +76,10 @@ _picluster() {{
     case "$command" in
         {node_takers}) COMPREPLY=($(_picluster_some "$word" "{nodes}")) ;;
         {address_takers}) COMPREPLY=($(compgen -W "{addresses}" -- "$word")) ;;
-        {takers}) [ -n "$word" ] || COMPREPLY=($(compgen -W "{names}")) ;;
+        {takers}) COMPREPLY=($([ -z "$word" ] || compgen -f -- "$word") $(compgen -W "{names}" -- "$word")) ;;
+        {service_takers}) COMPREPLY=() ;;
     esac
+    case "$command" in {service_takers}) COMPREPLY+=($(compgen -W "{services}" -- "$word")) ;; esac
     [ "${{#COMPREPLY[@]}}" -gt 0 ] && return
     COMPREPLY=($(compgen -f -- "$word"))
     case "$command" in {takers}) COMPREPLY+=($(compgen -W "{names}" -- "$word")) ;; esac
@@ -99,6 +107,7 @@ case "$command" in
     {node_takers}) compset -P '*,'; compadd -- {nodes} ;;
     {address_takers}) compadd -- {addresses} ;;
 esac
+case "$command" in {service_takers}) compadd -- {services} ;; esac
 case "$command" in {takers}) compadd -- {names} ;; esac
 _files"""
 
@@ -167,8 +176,9 @@ def _derive_offers(options: type[Options]) -> Offers:
                 offers.values[name] = offer
         if declaration.names and not declaration.also_word:
             continue
-        if offer in (NAMES, NODE_NAMES, ADDRESS_NAMES):
-            offers.anywhere.add(offer)
+        kinds = [NAME_OFFERS[kind] for kind in declaration.completes or () if kind in NAME_OFFERS]
+        if kinds and (kinds != [SERVICE_NAMES] or declaration.arity is Arity.SEVERAL):
+            offers.anywhere.update(kinds)
         elif offer or declaration.parse is Path:
             offers.positions[position] = offer
     return offers
@@ -181,12 +191,7 @@ def _find_offer(declaration: Declaration) -> str:
         return " ".join(declaration.choices or ())
     if declaration.completes is Completion.PAGES:
         return " ".join(find_manual_pages())
-    return {
-        Completion.INVENTORIES: NAMES,
-        Completion.NODES: NODE_NAMES,
-        Completion.ADDRESSES: ADDRESS_NAMES,
-        Completion.SERVICES: SERVICE_NAMES,
-    }[declaration.completes]
+    return " ".join(NAME_OFFERS[kind] for kind in declaration.completes)
 
 
 # ── scripts ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -224,6 +229,8 @@ def _fill_script(script: str, commands: Mapping[str, Offers], verbs: str, write_
         nodes=NODE_NAMES,
         address_takers=build_case_pattern(ADDRESS_NAMES),
         addresses=ADDRESS_NAMES,
+        service_takers=build_case_pattern(SERVICE_NAMES),
+        services=SERVICE_NAMES,
     )
 
 
@@ -286,6 +293,8 @@ def build_fish_script(commands: Mapping[str, Offers]) -> str:
             lines.append(f"{prefix} -f -a '(__fish_complete_list , _picluster_nodes)' -d node")
         if ADDRESS_NAMES in offers.anywhere:
             lines.append(f"{prefix} -f -a '(_picluster_addresses)' -d address")
+        if SERVICE_NAMES in offers.anywhere:
+            lines.append(f"{prefix} -f -a '(_picluster_services)' -d service")
         for option, text in offers.options.items():
             name = f"-l {option[2:]}" if option.startswith("--") else f"-s {option[1:]}"
             value = fish_offer(offers.values.get(option))

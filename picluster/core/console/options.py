@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import MISSING, dataclass, field, fields
-from enum import Enum, auto
+from enum import Enum, Flag, auto
 from typing import Any, TypedDict, TypeVar, Unpack, dataclass_transform, overload
 
 from picluster.core.frozen import freeze_class
@@ -39,7 +39,7 @@ class Arity(Enum):
     REMAINDER = auto()
 
 
-class Completion(Enum):
+class Completion(Flag):
     """Names that the shell offers as a value."""
 
     INVENTORIES = auto()
