@@ -16,16 +16,12 @@ def advise_on_lost_node(node: NodeView, snapshot: ClusterSnapshot) -> tuple[str,
     if not (snapshot.quorum.is_held and _is_off_for_a_day(node, snapshot)):
         return None
     well = [one for one in snapshot.nodes if one.role is Role.MEMBER and one.state in (NodeState.READY, NodeState.HOLDER)]
-    for_replicas = [
-        one.name for one in well if any(_could_stand_in(one.name, node.name, view, snapshot) for view in snapshot.services)
-    ]
-    for_vote = [one.name for one in well if node.voter and not one.voter]
+    for_replicas = any(_could_stand_in(one.name, node.name, view, snapshot) for one in well for view in snapshot.services)
+    for_vote = node.voter and any(not one.voter for one in well)
     if not (for_replicas or for_vote):
         return None
-    duties = join_with_and(["replicas"] * bool(for_replicas) + ["vote"] * bool(for_vote))
-    spares = {*for_replicas, *for_vote}
-    heir = min(spares) if len(spares) == 1 else "other Pis"
-    return f"If it is permanently off, hand its {duties} to {heir}", f"picluster node remove {node.name} --gone"
+    duties = join_with_and(["replicas"] * for_replicas + ["vote"] * for_vote)
+    return f"If it is permanently off, hand its {duties} to the other Pis", f"picluster node remove {node.name} --gone"
 
 
 def _is_off_for_a_day(node: NodeView, snapshot: ClusterSnapshot) -> bool:

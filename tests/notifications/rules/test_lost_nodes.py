@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.conditions.lost_nodes import advise_on_lost_node
+from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import ServiceState
@@ -35,25 +35,25 @@ def never_heard(uptime_s):
 
 
 CASES = {
-    "a spare Pi": (cluster(APP, address=OF_APP, pi2=DEAD), "replicas to pi3"),
-    "a volume of a unit": (cluster(without_data_on_pi3("pi1 and pi2"), pi2=DEAD), "replicas to pi3"),
+    "a spare Pi": (cluster(APP, address=OF_APP, pi2=DEAD), "replicas"),
+    "a volume of a unit": (cluster(without_data_on_pi3("pi1 and pi2"), pi2=DEAD), "replicas"),
     "the volume was never there": (cluster(without_data_on_pi3("pi1 and pi22"), pi2=DEAD), ""),
     "less than a day": (cluster(APP, address=OF_APP, pi2={**DEAD, "heard_s": DAY_S - 1}), ""),
-    "it was shut down": (cluster(APP, address=OF_APP, pi2={**DEAD, "state": NodeState.LEFT}), "replicas to pi3"),
-    "the others restarted a day ago": (never_heard(DAY_S), "replicas to pi3"),
+    "it was shut down": (cluster(APP, address=OF_APP, pi2={**DEAD, "state": NodeState.LEFT}), "replicas"),
+    "the others restarted a day ago": (never_heard(DAY_S), "replicas"),
     "one of them just now": (never_heard(60), ""),
     "the spare Pi is on standby": (cluster(APP, address=OF_APP, pi2=DEAD, pi3={"state": NodeState.STANDBY}), ""),
     "the third Pi is a witness": (cluster(APP, address=OF_APP, pi2=DEAD, pi3={"role": Role.WITNESS}), ""),
     "all Pis have a replica": (cluster(wiki(app="wiki"), pi2=DEAD), ""),
-    "a Pi has no vote": (with_spare(cluster(pi2=DEAD)), "vote to pi4"),
+    "a Pi has no vote": (with_spare(cluster(pi2=DEAD)), "vote"),
     "there is no majority": (with_spare(cluster(APP, address=OF_APP, pi2=DEAD, pi3=DEAD)), ""),
 }
 
 
-@pytest.mark.parametrize(("snapshot", "ending"), CASES.values(), ids=CASES)
-def test_the_command_is_named_only_if_it_would_help(snapshot, ending):
-    fix = advise_on_lost_node(snapshot.nodes[1], snapshot)
-    assert fix == ((f"If it is permanently off, hand its {ending}", COMMAND) if ending else None)
+@pytest.mark.parametrize(("snapshot", "duty"), CASES.values(), ids=CASES)
+def test_the_command_is_named_only_if_it_would_help(snapshot, duty):
+    [absence] = (one for one in list_cluster_problems(snapshot) if one.subject == "pi2")
+    assert (absence.command, f"hand its {duty} to" in absence.advice) == ((COMMAND, True) if duty else ("", False))
 
 
 @pytest.mark.slow
