@@ -122,12 +122,14 @@ def _compare_failures(before: Inventory, off: set[str], after: Inventory, off_af
     earlier_hosts = _find_hosts(before, off)
     tied_before = _list_tied_apps(before)
     tied = _list_tied_apps(after)
+    earlier_names = {new.app_name: old.app_name for old, new in _pair_services(before, after)}
     for name, (hosts, needs_votes) in _find_hosts(after, off_after).items():
-        if name not in earlier_hosts or name in tied_before:
+        earlier_name = earlier_names.get(name, name)
+        if earlier_name not in earlier_hosts or earlier_name in tied_before:
             continue
         # Apps that outlive the majority anyway are compared only up to it, or up to one failure.
         limit = min(spare_before, spare) if needs_votes else max(1, min(spare_before, spare))
-        survived = min(len(earlier_hosts[name][0]) - 1, limit)
+        survived = min(len(earlier_hosts[earlier_name][0]) - 1, limit)
         if len(hosts) - 1 < survived:
             effect = f"only {join_with_and(hosts)} can run {{}}" if hosts else "no Pi can run {}"
             yield Cost(
@@ -144,13 +146,27 @@ def _describe_survival(count: int) -> str:
 # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
+def _pair_services(before: Inventory, after: Inventory) -> list[tuple[Service, Service]]:
+    """Return each service that stays, as it was and as it will be. A renamed one keeps its address or a volume."""
+    old_by_name = {service.name: service for service in before.services}
+    new_names = {service.name for service in after.services}
+    gone = [service for service in before.services if service.name not in new_names]
+
+    def find_renamed(new: Service) -> Service | None:
+        names = {name for volume in new.volumes for name in (volume.name, volume.was)}
+        by_volume = (old for old in gone if names.intersection(volume.name for volume in old.volumes))
+        return next(by_volume, None) or next((old for old in gone if old.address and old.address == new.address), None)
+
+    return [(old, new) for new in after.services if (old := old_by_name.get(new.name) or find_renamed(new))]
+
+
 def _pair_volumes(before: Inventory, after: Inventory) -> Iterator[tuple[Service, Volume, Service, Volume]]:
     """Yield each volume that keeps its data, with a service that uses it: first as they were, then as they will be."""
     earlier = {volume.name: (service, volume) for service in before.services for volume in service.volumes}
+    earlier_volumes = {new.name: old.volumes for old, new in _pair_services(before, after)}
     for service in after.services:
-        of_service = [volume for one in before.services if one.name == service.name for volume in one.volumes]
         names = {volume.name for volume in service.volumes}
-        renamed = [volume.name for volume in of_service if volume.name not in names]
+        renamed = [volume.name for volume in earlier_volumes.get(service.name, ()) if volume.name not in names]
         for volume in service.volumes:
             possible_names = (volume.name, volume.was) if volume.was is not None else (volume.name, *renamed)
             if old := next((earlier[name] for name in possible_names if name in earlier), None):

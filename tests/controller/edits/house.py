@@ -191,6 +191,8 @@ class House:
         """The node and the step that it reports as failed."""
         self.commands = ()
         """The nodes on which `services run` has a command for the stopped service."""
+        self.notices = []
+        """What the plans that were carried out have said."""
         self.app = app
         assert self.up(app).notices == ()
         assert self.runs_on
@@ -210,6 +212,7 @@ class House:
             )
             plan = guard.review(plan, reached, only) if is_guarded else plan
             if not plan.refusals:
+                self.notices += plan.notices
                 guard.begin()
                 ready = [name for name in reached if self.cut != (name, "apply")]
                 for name in ready[::-1]:

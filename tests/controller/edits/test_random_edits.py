@@ -65,6 +65,21 @@ def edited(chance, app):
                 return new
 
 
+def list_silent_losses(before, after, notices):
+    """Yield what the app has survived and no longer does, unless a plan has said so."""
+
+    def count_hosts(app):
+        return len({*app.nodes} & {*app.candidates})
+
+    def count_copies(app):
+        return len(app.nodes) if app.keep else 1
+
+    said = " ".join(notice for notice in notices if notice.startswith("! "))
+    for count, words in ((count_hosts, "cannot survive a failed Pi"), (count_copies, "only one copy")):
+        if count(before) > 1 == count(after) and not (before.is_removed or after.is_removed or words in said):
+            yield f"no plan has said: {words}"
+
+
 def play(directory, seed, *, is_guarded=True):
     """Returns the faults, and how the edits ended."""
     chance, endings = Random(seed), Counter()
@@ -76,6 +91,7 @@ def play(directory, seed, *, is_guarded=True):
             house.power(off, on=False)
         elif limit == NAMES and chance.random() < 0.3:
             house.cut = (chance.choice(NAMES), chance.choice(("hold", "copy", "switch", "apply", "release")))
+        house.notices.clear()
         try:
             plan = house.up(app, limit=limit, is_guarded=is_guarded)
         except ProvisionError:
@@ -92,6 +108,8 @@ def play(directory, seed, *, is_guarded=True):
             assert not house.up(app).refusals, f"the other Pis can follow: {before} to {app}"
         if not house.runs_on and not house.app.is_removed:
             house.faults.append("it runs nowhere")
+        if is_guarded:
+            house.faults += list_silent_losses(before, house.app, house.notices)
         if house.faults:
             return [*house.faults, before, app, off, limit, plan.notices], endings
         endings["refused" if plan.refusals else "applied"] += 1

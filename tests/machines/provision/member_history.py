@@ -106,7 +106,7 @@ class MemberHistory:
         for address in (WEB, *map(stage.world.address, self._members)):
             what = f"the site at {address} uses {self._members}"
             stage.until(lambda address=address: self._list_greeters(address) == self._members, what, PATIENCE_S)
-        stage.settled(nodes=self._members)
+        assert stage.settled(nodes=self._members).quorum.spare_votes, "no plan of this history gives up failover"
         with suppress(socket.timeout):  # the first question may have to find the address
             knows(stage.world.controller, "pi1.lan")
         assert [name for name in stage.names if knows(stage.world.controller, f"{name}.lan")] == self._members
