@@ -77,7 +77,9 @@ class UpOptions(
     WithoutBackupOption,
 ):
     targets: tuple[str, ...] = words(
-        "NAME", completes=Completion.INVENTORIES, help="an inventory, or what to deploy (default: all apps and services)"
+        "NAME",
+        completes=Completion.INVENTORIES | Completion.SERVICES,
+        help="an inventory, or what to deploy (default: all apps and services)",
     )
     detach: bool = flag("-d", "--detach", help="has no effect; accepted for compatibility with docker compose up")
     force_recreate: bool = flag(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from picluster.apps.commands.shown_notes import list_new_notes, record_shown_notes
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.controller.plan.commands.backup_history import record_history
@@ -113,7 +114,7 @@ class UpRun:
                 self._firewalls.check(planned.inventory, survey.facts, [plan.node for plan in survey.plan.nodes])
             if not self._settings.json:
                 self._show_plan(planned.inventory, survey)
-            self._output.show_warnings(self._warnings)
+            self._output.show_warnings([*self._warnings, *list_new_notes(self._session.path, self._inventory)])
             if self._settings.dry_run:
                 return UpRound(survey.plan)
             if self._settings.yes and (older := list_unconfirmed_older_images(self._settings, survey)):
@@ -179,6 +180,7 @@ class UpRun:
         if inventory.backup and self._images.notes != notes_before and "agent" in (survey.only or PARTS):
             report = _refresh_recovery_archive(self._create_provisioner(inventory, content), report)
         record_history(self._session, inventory, survey.facts)
+        record_shown_notes(self._session.path, self._inventory)
         return report
 
     def apply_after_moves(self, new: Collection[str]) -> Report:

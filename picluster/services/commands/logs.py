@@ -55,7 +55,7 @@ class AppLogOptions(LogOptions):
 class LogsOptions(InventoryOption, AppLogOptions):
     names: tuple[str, ...] = words(
         "NAME",
-        completes=Completion.NODES,
+        completes=Completion.NODES | Completion.SERVICES,
         help="an app or service, or node names for their agents' logs (default: all nodes)",
     )
 
