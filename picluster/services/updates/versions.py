@@ -208,8 +208,18 @@ class GroupVersion:
         staying = (service for service in self.group.services if not self.contents[service.name].is_leaving)
         for service in filter(self._is_installed, staying):
             parts = stamps[service.name].parts_of(service.name)
-            installed[service.name] = parts if parts and is_recorded else self._derive_installed_parts(service)
+            installed[service.name] = (
+                frozenset(map(self._add_ports, parts)) if parts and is_recorded else self._derive_installed_parts(service)
+            )
         return installed
+
+    def _add_ports(self, part: VersionPart) -> VersionPart:
+        """Return a stored part as `_collect_settings` makes it, so that only other ports count as a change."""
+        if part.kind is PartKind.SETTINGS and part.digest == compute_part_digest([]):
+            for service in self._build_old_version(Version()).services:
+                if service.name == part.service and not collect_version_settings(service):
+                    return replace(part, digest=compute_part_digest(_collect_settings(service)))
+        return part
 
     def _derive_installed_parts(self, new_service: Service) -> frozenset[VersionPart]:
         """Derive the parts of a service's installed version from the node's inventory and files, if no stamp has them."""

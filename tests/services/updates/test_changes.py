@@ -126,11 +126,24 @@ def test_another_port_gets_a_trial_whatever_else_is_set(settings, ports):
     assert list(split(before.replace('"8080:8080"', ports), installed(before))[1]) == ["notes"]
 
 
-def test_a_stamp_without_the_ports_of_a_bare_container_is_renewed_without_a_restart():
-    facts = installed(BARE)
+def stamp_without_ports(facts):
     stamp = Version.from_stamp_text(facts.stamps["version-notes"])
     parts = (replace(one, digest=compute_part_digest([])) if one.kind is PartKind.SETTINGS else one for one in stamp.parts)
-    stored = replace(stamp, digest="stored", parts=tuple(parts))
+    return replace(stamp, digest="stored", parts=tuple(parts))
+
+
+@pytest.mark.parametrize(("ports", "updates"), [("8080:8080", []), ("8100:8100", ["notes"])])
+def test_the_new_unit_of_an_upgrade_is_no_update_of_a_bare_container(ports, updates):
+    facts = installed(BARE)
+    files = {UNIT: replace(facts.files[UNIT], digest="earlier"), INSTALLED: of_release_3(BARE).files[INSTALLED]}
+    stamps = {"version-notes": stamp_without_ports(facts).to_stamp_text()}
+    earlier = replace(facts, files=facts.files | files, stamps=facts.stamps | stamps)
+    assert list(split(BARE.replace("8080:8080", ports), earlier)[1]) == updates
+
+
+def test_a_stamp_without_the_ports_of_a_bare_container_is_renewed_without_a_restart():
+    facts = installed(BARE)
+    stored = stamp_without_ports(facts)
     direct, held = split(BARE, replace(facts, stamps=facts.stamps | {"version-notes": stored.to_stamp_text()}))
     assert not held
     assert [step for step in direct if not isinstance(step, Stamp)] == list(split(BARE, facts)[0])
