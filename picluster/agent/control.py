@@ -132,8 +132,8 @@ class ControlServer:
                 agent.data.receive_volume(now_ns, request)
             case requests.OnlyCopiesKept(volume, folder, kinds):
                 agent.data.receive_only_copies(now_ns, volume, folder, kinds)
-            case requests.MemoryUse(free_mb, used_mb):
-                agent.data.receive_memory(now_ns, free_mb, used_mb)
+            case requests.MemoryUse(free_mb, used_mb, cpu_permille):
+                agent.data.receive_memory(now_ns, free_mb, used_mb, cpu_permille)
             case requests.BackupMade():
                 agent.data.receive_backup(now_ns, request)
             case requests.Rehearse() | requests.Rehearsed() | requests.Rehearsing():

@@ -208,11 +208,13 @@ class OnlyCopiesKept(Request, do="only-copies-kept"):
 
 
 class MemoryUse(Request, do="memory-use"):
-    """Report this node's free memory, and how much each service uses."""
+    """Report this node's free memory, and what some of its services use."""
 
     free_mb: int
     used_mb: tuple[str, ...] = ()
     """An entry such as `immich-db=120` for each service."""
+    cpu_permille: tuple[str, ...] = ()
+    """Entries of the same form. 1000 is one core."""
 
 
 class CardWrites(Request, do="card-writes"):

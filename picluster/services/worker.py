@@ -20,7 +20,7 @@ from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.requests import CheckResult, Updating
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import Port
-from picluster.core.model.services import Check, RunMode, Service, ServiceReport, ServiceState
+from picluster.core.model.services import Check, Service, ServiceReport, ServiceState
 from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 from picluster.services.system.answer_marks import mark_answered
@@ -210,15 +210,11 @@ def _fetch_local_report(service: str, watch: AgentClient) -> ServiceReport | Non
 
 
 def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[CompanionPart]:
-    """Yield the companion's threads that the services need: for the card, memory, rehearsals, the witness and checks."""
+    """Yield the companion's threads that the services need: for the card, rehearsals, the witness and checks."""
     if place.inventory.services:
         from picluster.services.card.worker import watch_card  # noqa: PLC0415  saves memory on a Pi Zero
 
         yield CompanionPart("card", partial(watch_card, watch))
-    if once_services := [service.name for service in place.inventory.services if service.run is RunMode.ONCE]:
-        from picluster.services.system.memory_use import report_memory  # noqa: PLC0415  saves memory on a Pi Zero
-
-        yield CompanionPart("memory", partial(report_memory, once_services, watch))
     if any(service.volumes for service in place.inventory.services):
         from picluster.services.system.card_writes import report_card_writes  # noqa: PLC0415  as above
 

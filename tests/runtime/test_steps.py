@@ -216,6 +216,16 @@ def test_the_exit_code_of_a_container_that_has_ended_by_itself_is_noted(script):
     assert ((script.root / "run/picluster-notes/web.end/note").read_text(), mark.exists()) == ("abc 3\n", False)
 
 
+@pytest.mark.parametrize(
+    ("status", "mark", "note"), [("3", "", "abc 3\n"), ("KILL", "", "abc 137\n"), ("143", "stopped", "")]
+)
+def test_a_container_that_systemd_restarts_has_the_exit_code_of_its_monitor(script, status, mark, note):
+    script.stand_in("podman")
+    script.write("run/picluster-container.web", mark)
+    script.run_command("clean-up", "web", settings={"stop_s": 7}, INVOCATION_ID="abc", EXIT_STATUS=status)
+    assert "".join(file.read_text() for file in script.root.glob("run/picluster-notes/web.end/note")) == note
+
+
 @pytest.mark.parametrize("indent", [None, 2])
 def test_a_check_gets_the_process_of_its_container_with_other_words(script, indent):
     process = {"terminal": True, "env": ['A="args":["}"]', AWKWARD], "args": ['"]', "\\"], "user": {"uid": 5}, "cwd": "/{"}

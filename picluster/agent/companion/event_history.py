@@ -38,7 +38,7 @@ STORED_KINDS = frozenset(
         *(EventKind.SERVICE_UP, EventKind.SERVICE_DOWN, EventKind.POWER, EventKind.DATA_KEPT),
         *(EventKind.UPDATED, EventKind.UPDATE_UNDONE, EventKind.OUT_OF_MEMORY, EventKind.SERVICE_KILLED),
         *(EventKind.STAYED, EventKind.LOW_SPACE, EventKind.DATA_DAMAGED, EventKind.STORAGE_FAILED),
-        *(EventKind.PEER_UP, EventKind.FITNESS, EventKind.MAINTENANCE, EventKind.FENCED),
+        *(EventKind.PEER_UP, EventKind.FITNESS, EventKind.MAINTENANCE, EventKind.FENCED, EventKind.SERVICE_EXITED),
     }
 )
 """The events that show who held an address when, why it moved, which services ran, and when a node was up."""

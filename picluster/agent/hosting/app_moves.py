@@ -62,6 +62,10 @@ class AppMoves:
         self._active_elsewhere_ns = 0
         self._worked_elsewhere: set[str] = set()
         """The parts that worked on the last node, until they have worked here too."""
+        self._passed_here: set[str] = set()
+        """The parts that have answered since the app came here."""
+        self._judged_exits: dict[str, tuple[float, bool]] = {}
+        """The time of each part's last exit, and whether it only waited for another part."""
 
     @property
     def failure(self) -> ServiceReport | None:
@@ -147,6 +151,28 @@ class AppMoves:
             self._failure = None
         return replacements
 
+    def excuse_waiting_exits(self, reports: Reports, passed: Collection[str], *, is_held: bool) -> Reports:
+        """Return, by service, the reports to publish in place of those whose last exit was no crash: the part had not
+        answered yet, and one that it needs was still starting."""
+        replacements = {}
+        for part in self.app.parts:
+            report = reports[part.name]
+            if (ending := report.last_exit) and ending.is_crash:
+                if self._judged_exits.get(part.name, (None,))[0] != ending.at_s:
+                    may_wait = not ending.is_out_of_memory and part.name not in self._passed_here
+                    has_waited = may_wait and any(
+                        _is_starting(other, _set_back(reports[other.name], ending.ago_s), UNCHECKED_GRACE_S)
+                        for other in self.app.list_dependencies(part)
+                    )
+                    self._judged_exits[part.name] = ending.at_s, has_waited
+                if self._judged_exits[part.name][1]:
+                    replacements[part.name] = replace(report, last_exit=replace(ending, is_crash=False))
+            if not is_held:
+                self._passed_here.discard(part.name)
+            elif part.name in passed:
+                self._passed_here.add(part.name)
+        return replacements
+
     def _is_app_answering(self, reports: Reports) -> bool:
         """Return whether all main parts have been running for `ANSWERED_S`, and none has a port that does not answer. An app
         without main parts gives False."""
@@ -194,6 +220,10 @@ class AppMoves:
             if _is_starting(dependency, reports[dependency.name], UNCHECKED_GRACE_S):
                 return report.with_state(ServiceState.STARTING, make_reason(Code.ENDS_EARLY, dependency.name))
         return None
+
+
+def _set_back(report: ServiceReport, ago_s: int) -> ServiceReport:
+    return replace(report, for_s=report.for_s - ago_s)
 
 
 def _has_worked(report: ServiceReport | None, least_s: int = ANSWERED_S) -> bool:

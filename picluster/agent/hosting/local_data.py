@@ -1,5 +1,5 @@
-"""What this node knows of its services' data, for dashboards: the replicator reports volumes, the companion backups
-and memory."""
+"""What this node knows of its services' data, for dashboards: the replicator reports volumes, the companion backups,
+and the executor usage."""
 
 from __future__ import annotations
 
@@ -16,10 +16,12 @@ VOLUME_KEPT_NS = 15 * NS_PER_S
 """The replicator reports every few seconds while a volume is in use."""
 BACKUP_KEPT_NS = 120 * NS_PER_S
 MEMORY_KEPT_NS = 90 * NS_PER_S
+USAGE_KEPT_NS = 15 * NS_PER_S
 CARD_KEPT_NS = 180 * NS_PER_S
 COMPANION_KEPT_NS = 30 * NS_PER_S
 ONLY_COPIES_KEPT_NS = 45 * NS_PER_S
 LARGEST_NUMBER = 1 << 31
+NO_USAGE = (0, None, None)
 
 
 class LocalData:
@@ -32,8 +34,10 @@ class LocalData:
         """The megabytes that are written in a day, by volume."""
         self._backups: dict[str, tuple[int, int | None, int | None]] = {}
         """The time of the report, and the ages of the last backup and of a failure since then, by service."""
-        self._memory: tuple[int, int | None, dict[str, int]] = 0, None, {}
-        """The time of the report, the free MB, and those that each service uses."""
+        self._free_memory: tuple[int, int | None] = 0, None
+        """The time of the report, and the free MB."""
+        self._usage: dict[str, tuple[int, int | None, float | None]] = {}
+        """The time of the report, the MB, and the percent of a core, by service."""
         self._only_copies: dict[str, tuple[int, str, tuple[str, ...]]] = {}
         """The time of the report, the volume, and the kinds of data, by the folder in which it is set aside."""
         self._card_mb_a_day = 0
@@ -59,13 +63,15 @@ class LocalData:
     def receive_only_copies(self, now_ns: int, volume: str, folder: str, kinds: tuple[str, ...]) -> None:
         self._only_copies[folder] = now_ns, volume, kinds
 
-    def receive_memory(self, now_ns: int, free_mb: int, used_mb: Iterable[str]) -> None:
-        """Store a report on memory. `used_mb` has entries such as `immich-db=120`; an invalid one raises ValueError.
-
-        `free_mb` is the node's free memory. The previous report is replaced whole.
-        """
+    def receive_memory(self, now_ns: int, free_mb: int, used_mb: Iterable[str], cpu_permille: Iterable[str] = ()) -> None:
+        """Store the node's free memory, and the usage of the named services. Entries have the form `immich-db=120`; an
+        invalid one raises ValueError."""
         mb_by_service = dict(entry.partition("=")[::2] for entry in used_mb)
-        self._memory = now_ns, free_mb, {service: _parse_number(mb_by_service, service) or 0 for service in mb_by_service}
+        permille_by_service = dict(entry.partition("=")[::2] for entry in cpu_permille)
+        for service in mb_by_service:
+            permille = _parse_number(permille_by_service, service)
+            self._usage[service] = now_ns, _parse_number(mb_by_service, service), None if permille is None else permille / 10
+        self._free_memory = now_ns, free_mb
 
     def receive_volume(self, now_ns: int, request: Mapping[str, str]) -> None:
         """Store a report on a volume's fill, copy age and daily writes. Raises ValueError for an invalid number.
@@ -97,11 +103,13 @@ class LocalData:
         """
         self._volumes = {name: entry for name, entry in self._volumes.items() if now_ns - entry[0] < VOLUME_KEPT_NS}
         self._backups = {name: entry for name, entry in self._backups.items() if now_ns - entry[0] < BACKUP_KEPT_NS}
-        _, free_mb, used_mb = self._memory if now_ns - self._memory[0] < MEMORY_KEPT_NS else (0, None, {})
+        self._usage = {name: entry for name, entry in self._usage.items() if now_ns - entry[0] < USAGE_KEPT_NS}
+        free_mb = self._free_memory[1] if now_ns - self._free_memory[0] < MEMORY_KEPT_NS else None
         reports = (
             replace(
                 self._build_service_report(now_ns, service),
-                memory_mb=used_mb.get(service.name),
+                memory_mb=self._usage.get(service.name, NO_USAGE)[1],
+                cpu_percent=self._usage.get(service.name, NO_USAGE)[2],
                 written_mb_a_day=self._sum_daily_writes_mb(service) or None,
             )
             for service in services

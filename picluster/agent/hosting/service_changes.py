@@ -57,6 +57,8 @@ class ServiceChanges:
             if report.state is ServiceState.RUNNING:
                 answered_ns = now_ns - round((report.passed_s or 0) * NS_PER_S)
                 self._leases.record_start_time(answered_ns, report.service, addresses[report.service])
+            if report.last_exit:
+                yield from self._events.report_exit(report, addresses[report.service])
             if self._events.record_health(report):
                 address = addresses[report.service]
                 yield self._events.build_state_event(report, address, partial(self._explain_stop, now_ns, report, address))

@@ -7,8 +7,12 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from picluster.agent.hosting.paused_services import PausedServices
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.events import Event, EventKind, Severity
-from picluster.core.model.services import Service, ServiceReport, ServiceState
+from picluster.core.model.services import Exit, Service, ServiceReport, ServiceState
+from picluster.core.texts.exits import describe_exit
 from picluster.core.texts.maintenance import describe_change
+
+NEW_EXIT_S = 30
+"""An older exit was reported before this agent started."""
 
 
 class ServiceEvents:
@@ -24,6 +28,7 @@ class ServiceEvents:
         self._was_healthy: dict[str, bool | None] = {}
         """Whether each service was healthy here when it was last recorded; None if it did not run, and should not."""
         self._was_maintained = False
+        self._last_exits_s: dict[str, float] = {}
 
     def record_slow_stops(self, previous: Sequence[ServiceReport], reports: Sequence[ServiceReport]) -> None:
         """Queue an event for each service whose stop needed SIGKILL, unless the previous reports said so already."""
@@ -55,6 +60,17 @@ class ServiceEvents:
         was_healthy = self._was_healthy.get(report.service)
         self._was_healthy[report.service] = is_healthy
         return is_healthy is not was_healthy and (is_healthy is not None or bool(was_healthy))
+
+    def report_exit(self, report: ServiceReport, address: str) -> Iterator[Event]:
+        """Yield an event if the service has ended with a fault since the last call."""
+        name = report.service
+        if (ending := report.last_exit) is None or self._last_exits_s.get(name) == ending.at_s:
+            return
+        self._last_exits_s[name] = ending.at_s
+        if ending.ago_s < NEW_EXIT_S and (ending.is_crash or ending.code):
+            text = f"{name} {describe_exit(ending)} on {self._node}. See its last lines: picluster logs {name} --previous"
+            severity = Severity.WARNING if ending.is_crash else Severity.INFO
+            yield Event(EventKind.SERVICE_EXITED, severity, text, address, reason=_encode_cause(ending), service=name)
 
     def report_maintenance(self, *, maintained: bool) -> Iterator[Event]:
         """Yield an event if this node's maintenance has begun or ended since the last call."""
@@ -119,3 +135,11 @@ class ServiceEvents:
         if not cause or report.find_reason(Code.KEEPS_CRASHING, Code.ENDED):
             text += f". See its log: picluster services logs {name}"
         return Event(EventKind.SERVICE_DOWN, severity, text, address, reason=state.value, service=name)
+
+
+def _encode_cause(ending: Exit) -> str:
+    if ending.is_out_of_memory:
+        return "out-of-memory"
+    if ending.signal:
+        return f"signal-{ending.signal}"
+    return "unknown" if ending.code is None else f"code-{ending.code}"

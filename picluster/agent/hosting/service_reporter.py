@@ -94,9 +94,9 @@ class ServiceReporter:
             reports[service.name] = report
         passed = [name for name, run in self._states.active_runs.items() if run.passed_ns is not None]
         for moves in self._catalog.moves_by_app.values():
-            reports |= moves.update_verdict(
-                now_ns, self._wall_s(), reports, passed, is_held=self._should_run(now_ns, moves.app.parts)
-            )
+            is_held = self._should_run(now_ns, moves.app.parts)
+            reports |= moves.excuse_waiting_exits(reports, passed, is_held=is_held)
+            reports |= moves.update_verdict(now_ns, self._wall_s(), reports, passed, is_held=is_held)
         return tuple(reports.values())
 
     def _should_run(self, now_ns: int, parts: Sequence[Service]) -> bool:

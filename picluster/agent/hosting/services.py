@@ -176,7 +176,11 @@ class LocalServices:
     def receive_peer_data(self, now_ns: int, message: messages.DataReports, sender: str) -> None:
         """Remember how much memory each service uses on a peer, for its first start here, and what the peer cannot reach."""
         self.outbox.has_news |= self.reachability.receive_peer(now_ns, sender, message)
-        self._tasks.used_mb |= {report.service: report.memory_mb for report in message.reports if report.memory_mb}
+        for report in message.reports:
+            known_mb = self._tasks.used_mb.get(report.service, 0)
+            # Each change costs the executor a pass. It falls slowly, since a service that starts or stops is small.
+            if report.memory_mb and abs(report.memory_mb - known_mb) > known_mb / 10:
+                self._tasks.used_mb[report.service] = max(report.memory_mb, known_mb * 19 // 20)
 
     def receive_peer_summary(self, now_ns: int, summary: messages.Services, sender: str = "") -> None:
         reports = {report.service: report for report in summary.reports}

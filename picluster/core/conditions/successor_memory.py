@@ -8,6 +8,7 @@ from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.readable_sizes import format_size
+from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 
@@ -43,7 +44,7 @@ def find_memory_shortages(snapshot: ClusterSnapshot) -> Iterator[MemoryShortage]
     """Yield each case in which a node has too little free memory for the services that it would take over from another."""
     services_by_move: dict[tuple[str, str], list[ServiceView]] = {}
     for service in snapshot.services:
-        if service.memory_mb and len(service.runs_on) == 1:
+        if service.memory_mb and service.run is RunMode.ONCE and len(service.runs_on) == 1:
             services_by_move.setdefault(
                 (service.runs_on[0], predict_service_succession(snapshot, service).successor), []
             ).append(service)

@@ -39,6 +39,8 @@ class EventKind(enum.Enum):
     """A service runs on this node from now on, and is healthy."""
     SERVICE_DOWN = "service-down"
     """A service has stopped here, has failed, or is no longer healthy; `reason` is its state."""
+    SERVICE_EXITED = "service-exited"
+    """A service has crashed here. `reason` is `code-N`, `signal-N`, `out-of-memory` or `unknown`."""
     SERVICE_KILLED = "service-killed"
     """A service did not stop within its `stop_s`, or has lost its lease, and was killed."""
     UPDATED = "updated"

@@ -6,6 +6,7 @@ CLOCK_MONOTONIC includes sleep.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 
 from picluster.core.portable.clock import choose_boot_clock
@@ -18,3 +19,8 @@ class BootClock:
         self.now_ns: Callable[[], int] = choose_boot_clock()
         """Nanoseconds since the machine's start, including suspension. Bound directly, since an agent reads it some hundred
         times a second."""
+
+
+def read_wall_s() -> float:
+    """Return the Unix time. It may jump, so it is only for finding a place in a log."""
+    return time.time()

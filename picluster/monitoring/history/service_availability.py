@@ -22,6 +22,8 @@ from picluster.monitoring.history.takeovers import happened_us
 
 FAULTS = (ServiceState.FAILED.value, ServiceState.UNHEALTHY.value)
 """Reasons that may also be reported for a service that has not run before."""
+CAUSES = (EventKind.SERVICE_EXITED, EventKind.OUT_OF_MEMORY)
+"""These events name a service, but do not say whether it runs."""
 SERVICE_DISCOVERY_US = 15_000_000
 """How long a restarted agent may take to find out which services run."""
 
@@ -44,6 +46,7 @@ def measure_service(
 
     Nodes that are `absent` have no records: the service may have run there until the others lost them.
     """
+    records = [record for record in records if record.event.kind not in CAUSES]
     nodes = dict.fromkeys(record.by for record in records if record.event.service == service)
     periods = sorted(
         (run for node in nodes for run in _find_runs(service, node, records, until_us)), key=lambda run: run.start_us

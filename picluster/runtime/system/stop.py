@@ -32,6 +32,12 @@ def find_exit_code(name: str) -> int | None:
     return int(code) if code.removeprefix("-").isdecimal() else None
 
 
+def _read_monitor_code() -> int | None:
+    """Return the exit code of a container that Podman has removed already. conmon exits with it (man 5 systemd.exec)."""
+    status = os.environ.get("EXIT_STATUS", "")
+    return int(status) if status.isdecimal() else KILLED if status == "KILL" else None
+
+
 def _lift_cpu_limit() -> None:
     """The unit has this limit only while its container runs, since it would slow Podman down too."""
     unit = os.environ.get("PODMAN_SYSTEMD_UNIT", "")
@@ -75,8 +81,10 @@ def clean_up(name: str, settings: UnitSettings) -> int:
     if os.path.exists(mark := CONTAINER_MARK.format(name)):
         with report_failure("its exit code cannot be noted"):
             # systemd misses the code of a container that ends at once, and forgets units that have ended well.
-            if settings.notes_end and not read_text(mark) and (exit_code := find_exit_code(name)) is not None:
-                write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {exit_code}\n")
+            if not read_text(mark):
+                exit_code = find_exit_code(name) if settings.notes_end else None
+                if (noted_code := exit_code if settings.notes_end else _read_monitor_code()) is not None:
+                    write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {noted_code}\n")
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)

@@ -326,6 +326,8 @@ class Executor:
         now_ns = self._world.now_ns()
         self._world.processes.kill(name)
         self._monitor.endings[name].excuse_kill(now_ns)
+        if kill.task.once:  # systemd starts the others again, so nothing would end the excuse
+            self._monitor.exits[name].record_stop()
         cause = self._reporter.record_kill(kill, now_ns)
         self._world.emit(f"kills {name}: {cause.value}")
 

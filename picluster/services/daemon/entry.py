@@ -11,7 +11,6 @@ from pathlib import Path
 from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd, is_agent_or_root
 from picluster.agent.system.lease_record import read_leases
 from picluster.agent.system.service_processes import ServiceProcesses
-from picluster.core.measures import MEGABYTE
 from picluster.core.model.service_notes import (
     NOTE_BYTES,
     note_path,
@@ -23,17 +22,16 @@ from picluster.core.model.services import LEASES_DIR
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.signal_orders import Order
 from picluster.core.system import board_reset
-from picluster.core.system.clock import BootClock
+from picluster.core.system.clock import BootClock, read_wall_s
 from picluster.core.system.daemon import Daemon, Job
 from picluster.core.system.realtime import enable_realtime
-from picluster.core.system.small_files import read_small
 from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.start_queue import StartQueue
 from picluster.services.system.card_reader import CardReader
-from picluster.services.system.memory_watch import watch_memory
+from picluster.services.system.memory_watch import read_free_memory_mb, watch_memory
 from picluster.services.system.reported_version import UNKNOWN_VERSION, read_reported_version
 from picluster.services.system.shares import Shares, list_shares_in_check
 from picluster.services.system.systemd_bus import Systemd
@@ -71,6 +69,7 @@ def run_executor() -> None:
         permits = Permits(Path(LEASES_DIR))
         running = [(task.name, task.unit) for task, _ in permits.read()]
         processes = ServiceProcesses()
+        memory_kills_ns: dict[str, int] = {}
         world = ExecutorDependencies(
             now_ns=clock.now_ns,
             agent=AllowedRequests(agent, UNITS, read_inventory_units, clock.now_ns, log, running),
@@ -99,24 +98,28 @@ def run_executor() -> None:
             ),
             is_share_silent=is_share_silent,
             queue=partial(StartQueue, os.cpu_count() or 1, read_free_memory_mb),
+            memory_kills_ns=memory_kills_ns,
+            wall_s=read_wall_s,
+            note_time_s=read_note_time_s,
         )
         executor = Executor(world)
         executor.catch_up()
-        Job(partial(watch_memory, UNITS, log))()
-
-        def run_turn() -> float:
-            """Run one turn of the executor, feed the watchdog, and return the seconds until the next turn."""
-            card.begin_turn()
-            executor.turn()
-            daemon.supervisor.notify_alive(clock.now_ns())
-            return min(executor.pause_s, LONGEST_PAUSE_S)
+        Job(partial(watch_memory, UNITS, log, clock.now_ns, memory_kills_ns))()
 
         while True:
             daemon.watch(agent)
             daemon.watch(systemd)
-            if daemon.run(run_turn) is Order.STOP:
+            if daemon.run(partial(_run_turn, executor, card, daemon, clock)) is Order.STOP:
                 executor.close()
                 return
+
+
+def _run_turn(executor: Executor, card: CardReader, daemon: Daemon, clock: BootClock) -> float:
+    """Run one turn of the executor, feed the watchdog, and return the seconds until the next turn."""
+    card.begin_turn()
+    executor.turn()
+    daemon.supervisor.notify_alive(clock.now_ns())
+    return min(executor.pause_s, LONGEST_PAUSE_S)
 
 
 def read_inventory_units() -> list[tuple[str, str]]:
@@ -170,9 +173,11 @@ def read_service_note(service: str) -> str:
         return ""
 
 
-def read_free_memory_mb() -> int:
-    """Return the memory that the kernel reports as available, in MB."""
-    return int(read_small("/proc/meminfo").partition(b"MemAvailable:")[2].split()[0]) * 1_024 // MEGABYTE
+def read_note_time_s(name: str) -> float | None:
+    try:
+        return Path(note_path(name)).stat().st_mtime
+    except OSError:
+        return None
 
 
 def is_card_full() -> bool:

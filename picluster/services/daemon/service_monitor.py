@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import replace
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import (
     Task,
 )
@@ -22,6 +23,7 @@ from picluster.core.model.volume_notes import (
 from picluster.services.daemon.share_watch import ShareWaits, ShareWatch
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.crash_loops import CrashHistory, build_failure_reason
+from picluster.services.rules.exits import ExitHistory
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.restarts import RestartState
@@ -52,6 +54,7 @@ class ServiceMonitor:
         self._tasks = tasks
         self.is_in_maintenance = False
         self.endings: dict[str, CrashHistory] = defaultdict(CrashHistory)
+        self.exits: dict[str, ExitHistory] = defaultdict(ExitHistory)
         self.obstacles: dict[str, Obstacles] = defaultdict(Obstacles)
         self.restarts: dict[str, RestartState] = defaultdict(RestartState)
         self.failure_reasons: dict[str, Reason | None] = {}
@@ -77,6 +80,7 @@ class ServiceMonitor:
     def record_start(self, service: str, last_end_note: str) -> None:
         """Remember that this executor has started the service. An end note other than `last_end_note` then shows an exit."""
         self._end_notes[service] = last_end_note
+        self.exits[service].record_start()
         self._started.add(service)
         self._cached_views.pop(service, None)
 
@@ -87,6 +91,7 @@ class ServiceMonitor:
         """Remember that the service is stopped on purpose, so that its exit does not count for its restart policy."""
         self.restarts.pop(service, None)
         self._end_notes.pop(service, None)
+        self.exits[service].record_stop()
         self._started.discard(service)
         self._cached_views.pop(service, None)
 
@@ -188,6 +193,8 @@ class ServiceMonitor:
             and state == "active"
         ):
             state = "activating"  # it has restarted between two looks
+        if not task.restart:
+            self._follow_systemd_restarts(task, now_ns, state, restart_count)
         if self._has_restarted(task, state):
             state = "activating"
         if not (task.restart and task.name in self._started and state != "active"):  # then it has ended by itself
@@ -212,6 +219,26 @@ class ServiceMonitor:
                 view = replace(view, frozen=True, blocks_systemd=world.freezer.blocks_systemd(task.name))
             view = replace(view, replicator_kill=self._read_replicator_kill(task))  # last, since it precedes the kill
         return self._apply_restart_policy(task, now_ns, view) if task.restart else view
+
+    def _follow_systemd_restarts(self, task: Task, now_ns: int, state: str, restart_count: str | None) -> None:
+        """Record the exits of a service that systemd restarts. Only a container notes its exit code."""
+        exits = self.exits[task.name]
+        has_run = not self.obstacles[task.name].is_waiting
+        has_restarted = bool(restart_count) and exits.follow_systemd(int(restart_count or 0), has_run=has_run)
+        if not (has_restarted or (task.image and state == "failed")):
+            return
+        note = self._world.own_note(end_note_name(task.name)) if task.image else ""
+        code = parse_noted_exit_code(note) if note != exits.note else None
+        exits.note = note
+        if code is not None or (has_restarted and not task.image):
+            self._record_exit(task.name, now_ns, code, is_crash=code != 0)
+
+    def _record_exit(self, service: str, now_ns: int, code: int | None, *, is_crash: bool) -> None:
+        """The time of the end note lies between the last line of that run and the first line of the next."""
+        wall_s = self._world.wall_s()
+        at_s = (None if code is None else self._world.note_time_s(end_note_name(service))) or wall_s
+        ended_ns = now_ns - round(max(0.0, wall_s - at_s) * NS_PER_S)
+        self.exits[service].record_exit(ended_ns, at_s, code, is_crash=is_crash)
 
     def _read_replicator_kill(self, task: Task) -> KillCause | None:
         """Return why the replicator kills the paused service, or None if it has not done so in this pause."""
@@ -242,7 +269,8 @@ class ServiceMonitor:
         ):
             self._end_notes[name] = note
             if (code := parse_noted_exit_code(note)) is not None:
-                restarts.record_exit(now_ns, code, task.restart, serves=task.serves)
+                is_crash = restarts.record_exit(now_ns, code, task.restart, serves=task.serves)
+                self._record_exit(name, now_ns, code, is_crash=is_crash)
                 self._lifecycle.unblock(name)
                 self._world.emit(f"{name} exited with code {code}")
         if has_failed := restarts.has_failed(now_ns):

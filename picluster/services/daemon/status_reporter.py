@@ -99,7 +99,9 @@ class StatusReporter:
         changed_apps = {self._tasks[name].app or name for name, report in renewed.items() if is_due or self._is_news(report)}
         for task in tasks if changed_apps else ():
             if (task.app or task.name) in changed_apps:  # an update changes the versions of all parts
-                self._sent[task.name] = self._add_version(renewed.get(task.name) or self._build_report(now_ns, task.name))
+                self._sent[task.name] = self._add_history(
+                    now_ns, renewed.get(task.name) or self._build_report(now_ns, task.name)
+                )
         if is_due or changed_apps:
             self._world.agent.say(Status(tuple(self._sent[task.name] for task in tasks)))
 
@@ -128,15 +130,19 @@ class StatusReporter:
             return report.with_state(report.state, queue_reason)
         return self._add_reasons(report)
 
-    def _add_version(self, report: ServiceReport) -> ServiceReport:
-        """Return the report with the service's installed version. If that has changed while the service is reported as
-        failed, its failures are forgotten, and it may start again."""
+    def _add_history(self, now_ns: int, report: ServiceReport) -> ServiceReport:
+        """Return the report with the service's installed version, and that version's restarts and last exit. If the version
+        has changed while the service is reported as failed, its failures are forgotten, and it may start again."""
         number, digest, ports = self._world.version(name := report.service)
+        exits = self._monitor.exits[name]
+        if digest and self._digests.get(name, "") not in ("", digest):
+            exits.forget()
         if self._digests.setdefault(name, digest) != digest and report.state is ServiceState.FAILED:
             self._monitor.forget_failures(name)
             self._lifecycle.unblock(name)
         self._digests[name] = digest
-        return replace(report, version=number, digest=digest, ports=ports)
+        last_exit = exits.report(now_ns, self._world.memory_kills_ns.get(name, 0))
+        return replace(report, version=number, digest=digest, ports=ports, restarts=exits.restarts, last_exit=last_exit)
 
     def _add_reasons(self, report: ServiceReport) -> ServiceReport:
         """Return the report with the reasons for its state, and with warnings such as that its data has only one copy.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import field
 from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
@@ -124,3 +125,8 @@ class ExecutorDependencies:
     """Pauses services. Without a freezer, a service that should be paused is killed."""
     leases: Callable[[], Mapping[str, ServiceLease]] = dict
     """Returns the lease of each service, as the agent has recorded it."""
+    memory_kills_ns: Mapping[str, int] = field(default_factory=dict)
+    """When the kernel last killed a process of each service for lack of memory. Another thread keeps this up to date."""
+    wall_s: Callable[[], float] = float
+    note_time_s: Callable[[str], float | None] = lambda _name: None
+    """Returns the Unix time at which a service's note was written."""

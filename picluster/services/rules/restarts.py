@@ -44,8 +44,8 @@ class RestartState:
         self._due_ns = 0
         self.is_resting = False
 
-    def record_exit(self, now_ns: int, code: int, policy: str, *, serves: bool) -> None:
-        """Record the container's exit, schedule its restart as its restart `policy` says, and count the exit if it is a
+    def record_exit(self, now_ns: int, code: int, policy: str, *, serves: bool) -> bool:
+        """Record the container's exit, schedule its restart as its restart `policy` says, and return whether it is a
         crash.
 
         If the container `serves` clients, exit code 0 is a fault too, unless it has run for a while and is restarted. For
@@ -69,6 +69,7 @@ class RestartState:
         else:
             self._crashes += 1
             self._longest_ns = max(self._longest_ns, run_ns)
+        return is_fault
 
     @property
     def has_run(self) -> bool:

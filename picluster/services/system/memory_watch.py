@@ -1,54 +1,91 @@
-"""Tells the agent when the kernel has killed a process of a service (`picluster.services.rules.memory_kills`).
+"""Tells the agent what the services use, and when the kernel has killed a process of one for lack of memory
+(`picluster.services.rules.memory_kills`).
 
 It is a thread of the executor, since the companion may not see other users' processes.
 """
 
 from __future__ import annotations
 
-import os
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
-from picluster.agent.system.service_processes import PARENT, ServiceProcesses, list_processes
 from picluster.core.measures import MEGABYTE
-from picluster.core.model.services import slice_of
 from picluster.core.system.board_reset import is_own_kernel
 from picluster.core.system.request_client import RequestClient
 from picluster.core.system.small_files import read_small
 from picluster.errors import ControlError
 from picluster.services.rules.memory_kills import MemoryKill, MemoryKills, OomCounts, OomSample, Process
+from picluster.services.system.service_usage import (
+    Usage,
+    UsageMeter,
+    find_hierarchies,
+    list_process_sizes,
+    locate_group,
+    parse_counter,
+)
 
 PERIOD_S = 2.0
+USAGE_PERIODS = 2
+"""Usage is measured in every second period."""
+SERVICES_PER_REQUEST = 20
+"""So many fit into a request, with the longest names."""
 AGENT_SOCKET = "/run/picluster/agent.sock"
 
 
-def watch_memory(units: Path, log: Callable[[str], None]) -> None:
-    """Watch for ever for out-of-memory kills of services, log them, and report them to the agent. Without control groups of
-    version 2, log that and return at once.
+def watch_memory(
+    units_file: Path, log: Callable[[str], None], now_ns: Callable[[], int], last_kills_ns: MutableMapping[str, int]
+) -> None:
+    """Report the services' usage and out-of-memory kills to the agent for ever.
 
-    `units` is the file of `picluster.services.daemon.allowed_requests`.
+    `units_file` is that of `picluster.services.daemon.allowed_requests`. `last_kills_ns` gets the time of each service's
+    last kill.
     """
-    if (group := ServiceProcesses().get_v2_group("any")) is None:
-        log("out-of-memory kills are not reported because this system has no cgroup v2")
-        return
-    groups = group[0].parents[1]
+    hierarchies = find_hierarchies()
+    groups = hierarchies.processes
     # Otherwise a kill that fits no service was that of another program, perhaps outside this virtual Pi.
     may_miss_services = is_own_kernel() and not (groups / "system.slice/memory.events").exists()
     agent = RequestClient(AGENT_SOCKET, "agent", "picluster", ControlError)
-    kills = MemoryKills(take_sample(_read_service_units(units), groups))
+    kills = MemoryKills(take_sample(_read_service_units(units_file), groups))
+    meter = UsageMeter(hierarchies)
     unreported: dict[str, MemoryKill] = {}
-    while True:
+    for period in count():
         time.sleep(PERIOD_S - time.monotonic() % PERIOD_S)
-        for kill in kills.find_new_kills(take_sample(_read_service_units(units), groups)):
+        units = _read_service_units(units_file)
+        for kill in kills.find_new_kills(take_sample(units, groups)):
             if kill.service or may_miss_services:
                 log(kill.text)
+                last_kills_ns[kill.service] = now_ns()
                 unreported[kill.service] = kill
         with suppress(ControlError):  # it is tried again
             for kill in list(unreported.values()):
                 agent.ask({"do": "out-of-memory", **kill._asdict()}, PERIOD_S)
                 del unreported[kill.service]
+            if units and period % USAGE_PERIODS == 0:
+                for request in build_usage_requests(read_free_memory_mb(), meter.measure(now_ns(), units)):
+                    agent.ask(request, PERIOD_S)
+
+
+def read_free_memory_mb() -> int:
+    """Return the memory that the kernel reports as available, in MB."""
+    return parse_counter(read_small("/proc/meminfo"), b"MemAvailable:") * 1_024 // MEGABYTE
+
+
+def build_usage_requests(free_mb: int, usages: Mapping[str, Usage]) -> Iterator[dict[str, str]]:
+    """Yield at least one `picluster.agent.requests.MemoryUse`, without importing that module into the executor."""
+    entries = list(usages.items())
+    for start in range(0, len(entries) or 1, SERVICES_PER_REQUEST):
+        batch = entries[start : start + SERVICES_PER_REQUEST]
+        yield {
+            "do": "memory-use",
+            "free_mb": str(free_mb),
+            "used_mb": " ".join(f"{name}={usage.memory_mb}" for name, usage in batch),
+            "cpu_permille": " ".join(
+                f"{name}={usage.cpu_percent * 10:.0f}" for name, usage in batch if usage.cpu_percent is not None
+            ),
+        }
 
 
 def take_sample(units: Mapping[str, str], groups: Path, proc: str = "/proc") -> OomSample:
@@ -60,27 +97,15 @@ def take_sample(units: Mapping[str, str], groups: Path, proc: str = "/proc") -> 
     counts = {}
     processes = {}
     for service, unit in units.items():
-        group = f"{groups}/{PARENT}/{slice_of(service)}"
-        if not (has_slice := os.access(group, os.F_OK)):
-            group = f"{groups}/system.slice/{unit}"
+        group, has_slice = locate_group(groups, service, unit)
         with suppress(OSError):
             events = read_small(f"{group}/memory.events")
-            counts[service] = OomCounts(_parse_counter(events, b"oom_kill"), _parse_counter(events, b"oom"))
+            counts[service] = OomCounts(parse_counter(events, b"oom_kill"), parse_counter(events, b"oom"))
         if not (has_slice and service in counts):
-            processes.update({pid: Process(size_mb, service) for pid, size_mb in _list_process_sizes(group, proc)})
+            sizes = list_process_sizes(group, proc)
+            processes.update({pid: Process(size_bytes // MEGABYTE, service) for pid, size_bytes, _ in sizes})
     # Last, since it rises before a victim ends.
-    return OomSample(_parse_counter(read_small(f"{proc}/vmstat"), b"oom_kill"), counts, processes)
-
-
-def _list_process_sizes(group: str, proc: str) -> Iterator[tuple[int, int]]:
-    """Yield the ID and the resident MB of each process in the control group.
-
-    Groups and processes may end meanwhile. A process that is ending has no pages, and is skipped.
-    """
-    for pid in list_processes(group):
-        with suppress(OSError):
-            if pages := int(read_small(f"{proc}/{pid}/statm").split()[1]):
-                yield pid, pages * os.sysconf("SC_PAGE_SIZE") // MEGABYTE
+    return OomSample(parse_counter(read_small(f"{proc}/vmstat"), b"oom_kill"), counts, processes)
 
 
 def _read_service_units(units: Path) -> dict[str, str]:
@@ -89,9 +114,3 @@ def _read_service_units(units: Path) -> dict[str, str]:
         lines = (line.partition(" ") for line in read_small(str(units)).decode().splitlines())
         return {name: unit for name, _, unit in lines if not unit.startswith("/")}
     return {}
-
-
-def _parse_counter(lines: bytes, name: bytes) -> int:
-    """Return the number that follows `name` in the content of a kernel's file of counters."""
-    fields = lines.split()
-    return int(fields[fields.index(name) + 1])

@@ -44,9 +44,11 @@ class Pi:
         permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None)
         world = ExecutorDependencies(lambda: home.now_s * S, self, self, processes, permits, exists, 1_024, pytest.fail, str)
         notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest, None)}
+        self.memory_kills_ns = {}
+        world = replace(world, memory_kills_ns=self.memory_kills_ns, wall_s=lambda: float(home.now_s))
         details = {"Result": "exit-code", "ExecMainStatus": str(REFUSED)}
         self.executor = Executor(replace(world, detail=lambda _unit, name: details.get(name, ""), **notes))
-        boot = SimpleNamespace(service_orders=tuple, maintenance=tuple, uptime_ns=int)
+        boot = SimpleNamespace(service_orders=tuple, maintenance=tuple, uptime_ns=int, remember_service_orders=id)
         self.services = LocalServices(self, boot, name, home.inventory, lambda: 10**6 + home.age_s)
         self.say, self.read, self.request_states, self.forget, self.fileno = self.to_agent.append, lambda: True, id, id, int
 

@@ -39,6 +39,11 @@ def test_a_move_is_dark_from_the_end_here_to_the_start_there():
     assert (measured.moves, measured.ratio) == ({"pi1 to pi2": 1}, pytest.approx(88 / 90))
 
 
+@pytest.mark.parametrize("kind", [EventKind.SERVICE_EXITED, EventKind.OUT_OF_MEMORY])
+def test_the_cause_of_an_outage_does_not_end_it(kind):
+    assert (50, 60, DARK, "") in spans(up(10, "pi1"), down(50, "pi1"), told(52, "pi1", kind), up(60, "pi1"))
+
+
 def test_a_power_cut_is_when_the_others_missed_the_node():
     missed = told(43, "pi2", EventKind.PEER_DOWN, service="", node="pi1", ago_ms=3_000.0)
     back = told(90, "pi1", EventKind.STARTED, service="", boot="2")

@@ -208,6 +208,20 @@ def test_a_restart_between_two_looks_is_a_new_run_once_it_has_happened(board):
     assert states() == [ServiceState.RUNNING, ServiceState.STARTING, ServiceState.RUNNING]
 
 
+@pytest.mark.parametrize(("image", "code"), [("", None), ("/image", 3)])
+def test_the_restarts_by_systemd_are_counted_with_the_last_exit(board, image, code):
+    task = replace(NAMES, image=image)
+    board.systemd.states[task.unit], board.details["NRestarts"] = "active", "4"
+    board.hears(Guard((task,)))
+    assert (board.said[-1].reports[0].restarts, board.said[-1].reports[0].last_exit) == (0, None)
+    board.details |= {"NRestarts": "6", "own note": "abc 3"}
+    for _ in range(3):
+        board.now_ns += 3 * S
+        board.hears()
+    [report] = board.said[-1].reports
+    assert (report.restarts, report.last_exit.code, report.last_exit.is_crash) == (2, code, True)
+
+
 def test_systemd_is_rarely_asked_about_a_service_that_runs_elsewhere(board):
     def queries_in_ten_turns():
         board.systemd.queries.clear()
