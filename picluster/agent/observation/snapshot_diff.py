@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.events import Severity
-from picluster.core.model.services import ServiceState
-from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
+from picluster.core.model.services import Exit, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import format_duration
+from picluster.core.texts.exits import describe_exit
 from picluster.core.texts.moves import describe_move
 from picluster.core.texts.services import describe_stop
 
@@ -46,6 +47,8 @@ class SnapshotDiff:
         self._addresses: dict[str, FloatingView] = {}
         self._quorum = True
         self._services: dict[str, ServiceView] = {}
+        self._exits_s: dict[tuple[str, str], float] = {}
+        """The time of the last exit that was reported, by service and node."""
 
     def compare(self, snapshot: ClusterSnapshot, *, arriving: bool = False) -> list[ClusterChange]:
         """Return the changes since the previous snapshot, and remember this one.
@@ -121,7 +124,7 @@ class SnapshotDiff:
 
     def _describe_service_changes(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[ClusterChange]:
         """Yield a message for each service that was stopped by an order, has started or is in trouble. While the observer is
-        `arriving`, only such stops are reported.
+        `arriving`, only such stops and recent crashes are reported.
 
         If a service ended because its node did, only the node is reported.
         """
@@ -131,12 +134,22 @@ class SnapshotDiff:
                 yield ClusterChange(Severity.INFO, f"{service.name} {describe_stop(service)}")
             states = {node.node: node.state for node in before.nodes}
             for report in service.nodes:
+                if ending := self._take_new_crash(report):
+                    text = f"{service.name} {describe_exit(ending)} on {report.node}"
+                    yield ClusterChange(Severity.WARNING, text, ending.ago_s)
                 if arriving or report.state is states.get(report.node):
                     continue
                 if report.state is ServiceState.RUNNING:
                     yield ClusterChange(Severity.INFO, f"{service.name} runs on {report.node}", report.for_s)
                 elif report.state.is_trouble:
                     yield ClusterChange(Severity.BAD, f"{service.name} {report}")
+
+    def _take_new_crash(self, report: ServiceNodeView) -> Exit | None:
+        ending = report.last_exit
+        if not (ending and ending.is_recent_crash) or self._exits_s.get((ending.service, report.node)) == ending.at_s:
+            return None
+        self._exits_s[ending.service, report.node] = ending.at_s
+        return ending
 
 
 def _describe_link_change(before: NodeView | None, node: NodeView) -> Iterator[ClusterChange]:

@@ -6,12 +6,13 @@ from collections import deque
 from collections.abc import Iterator
 from functools import lru_cache, partial
 
+from picluster.core.conditions.boards import list_board_conditions, merge_board_warnings
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.judgements import Effect, judge_condition, make_condition
 from picluster.core.conditions.link_faults import describe_link_faults
 from picluster.core.conditions.lost_nodes import advise_on_lost_node
 from picluster.core.conditions.only_copies import list_only_copy_conditions
-from picluster.core.conditions.reasons import Code, describe_reasons, make_reason
+from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
 from picluster.core.frozen import replace
 from picluster.core.model.events import Severity
@@ -19,7 +20,6 @@ from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.texts.maintenance import FORGOTTEN_S, describe_maintenance_duration
-from picluster.core.vitals import Verdict, judge, troubles
 
 INFO, WARNING, BAD = Severity
 MAX_LINK_FAULTS = 3
@@ -46,7 +46,9 @@ def list_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
 @lru_cache(maxsize=4)
 def _collect_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
     all_conditions = [
-        condition for node in snapshot.nodes for condition in (*_check_node(node, snapshot), *_check_board(node, snapshot))
+        condition
+        for node in snapshot.nodes
+        for condition in (*_check_node(node, snapshot), *list_board_conditions(node, snapshot))
     ]
     cluster_conditions = [
         *_check_majority(snapshot),
@@ -65,10 +67,12 @@ def _collect_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
 
 
 def list_cluster_problems(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
-    """Return the conditions that the owner should see: warnings and faults that no other condition explains."""
-    return tuple(
+    """Return the conditions that the owner should see: warnings and faults that no other condition explains. Equal
+    warnings of several boards are merged."""
+    problems = (
         condition for condition in list_conditions(snapshot) if condition.severity is not INFO and not condition.explained
     )
+    return tuple(merge_board_warnings(problems, snapshot))
 
 
 def list_conditions_of_kind(snapshot: ClusterSnapshot, *kinds: ConditionKind) -> tuple[Condition, ...]:
@@ -163,23 +167,6 @@ def _check_maintenance(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         yield make_condition(
             ConditionKind.MAINTENANCE, "", text, *fix, is_severe=is_forgotten, since_s=since_s, nodes=tuple(durations_s)
         )
-
-
-def _check_board(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
-    """Yield a condition for each bad sensor reading of the node, one for all warnings, since a busy board has several, and
-    one for each failed part of its companion."""
-    causes_by_reading = {
-        reading: make_reason(Code.READING, reading.name, reading.value)
-        for reading in troubles(judge(node.vitals, snapshot.slack_ms))
-    }
-    build = partial(make_condition, ConditionKind.BOARD, node.name, nodes=(node.name,))
-    for reading, cause in causes_by_reading.items():
-        if reading.verdict is Verdict.BAD:
-            yield build(f"{node.name} {cause} ({reading.reason})", reasons=(cause,), is_severe=True)
-    if warnings := tuple(cause for reading, cause in causes_by_reading.items() if reading.verdict is not Verdict.BAD):
-        yield build(f"{node.name} {describe_reasons(warnings)}", reasons=warnings)
-    for failure in node.failed_parts:
-        yield make_condition(ConditionKind.PART_FAILED, node.name, f"{node.name}: {failure}", nodes=(node.name,))
 
 
 def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:

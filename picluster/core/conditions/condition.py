@@ -37,6 +37,8 @@ class ConditionKind(enum.Enum):
     """The service runs nowhere, but is starting or stopping."""
     SERVICE_DEGRADED = "service-degraded"
     """The service runs, but has failed on another node, or is missing on a node on which it should run."""
+    SERVICE_CRASHED = "service-crashed"
+    """The service has crashed in the last minutes, and may be running again."""
     SERVICE_WARNING = "service-warning"
     SITE_DOWN = "site-down"
     """The reverse proxy at the sites' address has no working backend for a site of the service, or is silent."""

@@ -151,6 +151,7 @@ KINDS = {
     ConditionKind.SERVICE_DOWN: Judgement(BAD, DEGRADED | UNSETTLED),
     ConditionKind.SERVICE_CHANGING: Judgement(WARNING, DEGRADED | UNSETTLED),
     ConditionKind.SERVICE_DEGRADED: _WARNING,
+    ConditionKind.SERVICE_CRASHED: _WARNING,
     ConditionKind.SITE_DOWN: Judgement(BAD, DEGRADED),
     ConditionKind.NODE_NOT_READY: Judgement(INFO, UNSETTLED),
     ConditionKind.OUTDATED: REASONS[Code.OUTDATED],

@@ -35,6 +35,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.amounts import format_duration, join_with_and
+from picluster.core.texts.exits import describe_last_exit
 from picluster.core.texts.services import describe_down_sites, describe_place, describe_stop, describe_takeover
 
 INFO, WARNING, BAD = Severity
@@ -91,6 +92,7 @@ def list_service_conditions(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     for service in snapshot.services:
         for condition in (
             *_check_state(service, snapshot),
+            *_check_crash(service),
             *_check_sites(service, snapshot),
             *_check_running_service(service, snapshot),
             *_check_backup(service),
@@ -147,7 +149,7 @@ def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Con
 def judge_service_severity(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:
     """Return the severity with which the service's line in a table is shown."""
     if is_well(service):
-        return INFO
+        return WARNING if service.recent_crash else INFO
     if service.down_sites:
         return BAD
     condition = find_service_failure(service, snapshot)
@@ -176,6 +178,19 @@ def _check_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
             yield _build_condition(ConditionKind.NODE_NOT_READY, service, f"{service.name}: {report}", [report])
     if outdated := service.outdated_reports:
         yield _build_condition(ConditionKind.OUTDATED, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated)
+
+
+def _check_crash(service: ServiceView) -> Iterator[Condition]:
+    if ending := service.recent_crash:
+        text = f"{service.name} {describe_last_exit(ending, service.restarts)}"
+        fix = advise_on_exit(service)
+        yield make_condition(
+            ConditionKind.SERVICE_CRASHED, service.app_name, text, *fix, since_s=ending.ago_s, nodes=(ending.node,)
+        )
+
+
+def advise_on_exit(service: ServiceView) -> tuple[str, str]:
+    return "See its last lines", f"picluster logs {service.name} --previous"
 
 
 def _check_sites(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:

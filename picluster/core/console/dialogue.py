@@ -118,11 +118,16 @@ def show_activity(text: str) -> None:
         show_message(text)
 
 
-def fit_to_terminal(text: str, stream: TextIO | None, *, is_command: bool = False) -> str:
+def count_columns(stream: TextIO | None) -> int:
+    """Return 0 unless the stream is a terminal."""
     try:
-        columns = os.get_terminal_size(stream.fileno()).columns if stream and stream.isatty() else 0
+        return os.get_terminal_size(stream.fileno()).columns if stream and stream.isatty() else 0
     except (OSError, ValueError):
-        return text
+        return 0
+
+
+def fit_to_terminal(text: str, stream: TextIO | None, *, is_command: bool = False) -> str:
+    columns = count_columns(stream)
     if columns < LEAST_COLUMNS:
         return text
     if is_command:

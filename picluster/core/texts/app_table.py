@@ -16,9 +16,11 @@ from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.app_rows import list_app_rows
-from picluster.core.texts.layout import format_table
+from picluster.core.texts.layout import count_cells, format_table
 from picluster.core.texts.links import localize_url
+from picluster.core.texts.usage import format_cpu, format_memory
 
+USUAL_COLUMNS = 80
 NO_SUCCESSOR = "no failover"
 PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}
 
@@ -28,10 +30,14 @@ class AppRow(NamedTuple):
     runs_on: str
     successor: str
     copy: str
+    restarts: str
+    cpu: str
+    memory: str
     link: str
 
 
-HEADINGS = AppRow("app", "on", "if its Pi dies", "copy", "link")
+HEADINGS = AppRow("app", "on", "if its Pi dies", "copy", "restarts", "cpu", "memory", "link")
+NUMBER_COLUMNS = (4, 5, 6)
 
 
 def list_calm_apps(snapshot: ClusterSnapshot) -> list[AppRow]:
@@ -63,11 +69,20 @@ def has_one_copy(view: ServiceView) -> bool:
 def build_app_row(snapshot: ClusterSnapshot, name: str, view: ServiceView, succession: Succession) -> AppRow:
     proof = PROOFS.get(succession.verdict.proof) if succession.verdict else None
     successor = ", ".join(filter(None, (succession.successor, proof))) if succession.successor else NO_SUCCESSOR
-    return AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), _find_link(snapshot, view))
+    restarts = str(view.restarts or "")
+    cpu = "" if view.cpu_percent is None else format_cpu(view.cpu_percent)
+    memory = format_memory(view.memory_mb) if view.memory_mb else ""
+    link = _find_link(snapshot, view)
+    return AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), restarts, cpu, memory, link)
 
 
-def format_app_table(rows: Sequence[AppRow]) -> list[str]:
-    heading, *lines = format_table([HEADINGS, *rows])
+def format_app_table(rows: Sequence[AppRow], columns: int = USUAL_COLUMNS) -> list[str]:
+    """A column of numbers is left out if no app has one. CPU and memory are also left out if they do not fit."""
+    hidden = {name: "" for name in ("restarts", "cpu", "memory") if not any(getattr(row, name) for row in rows)}
+    for blanks in (hidden, hidden | {"cpu": "", "memory": ""}):
+        heading, *lines = format_table([row._replace(**blanks) for row in (HEADINGS, *rows)], right=NUMBER_COLUMNS)
+        if max(map(count_cells, (heading, *lines))) + len("✓ ") <= columns:
+            break
     signs = ("!" if row.successor == NO_SUCCESSOR else "✓" for row in rows)
     return [f"  {heading}", *(f"{sign} {line}" for sign, line in zip(signs, lines, strict=True))] if rows else []
 
@@ -75,7 +90,7 @@ def format_app_table(rows: Sequence[AppRow]) -> list[str]:
 def _is_calm(part: ServiceView, ignored: Collection[Code] = ()) -> bool:
     has_trouble = any(report.state.is_trouble for report in part.nodes)
     severity = judge_reasons(reason for reason in part.running_reasons if reason.code not in ignored).severity
-    return is_well(part) and not has_trouble and severity is Severity.INFO
+    return is_well(part) and not (has_trouble or part.recent_crash) and severity is Severity.INFO
 
 
 def _describe_copy(view: ServiceView) -> str:

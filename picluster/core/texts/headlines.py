@@ -16,6 +16,7 @@ from picluster.core.model.messages import Cause
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState, NodeView
 from picluster.core.texts.amounts import join_with_and
+from picluster.core.texts.exits import describe_exit
 from picluster.core.texts.moves import format_gap, measure_gap_ms
 
 RECENT_S = 60.0
@@ -24,6 +25,8 @@ ABSENCE_SLACK_S = 15.0
 """How long before its last heartbeat a node may have given up an address, as it does when it shuts down."""
 AGE_TOLERANCE_S = 0.5
 MOST_NAMES = 4
+MOST_CRASHES = 2
+"""Of more apps, the headline has only the names."""
 ABSENCES = {NodeState.SILENT: "down", NodeState.NO_QUORUM: "cut off", NodeState.LEFT: "stopped"}
 
 
@@ -35,9 +38,9 @@ class _Move(NamedTuple):
 
 @lru_cache(maxsize=4)
 def list_headlines(snapshot: ClusterSnapshot) -> tuple[Outlook, ...]:
-    """Return one or two headlines. If a Pi is away or something has just moved, the first says so.
+    """Return one or two headlines. If a Pi is away, or something has just moved or crashed, the first says so.
 
-    It is green only while everything runs, and red only while something is down.
+    It is green only while everything runs and nothing has just crashed, and red only while something is down.
     """
     outlook = judge_survival(snapshot)
     if snapshot.outdated or snapshot.observer_fault or snapshot.is_waiting:
@@ -52,15 +55,25 @@ def list_headlines(snapshot: ClusterSnapshot) -> tuple[Outlook, ...]:
     if outlook.severity is Severity.BAD:
         first = Outlook(Severity.BAD, outlook.word, " ".join([*story, outlook.text]))
         return (first, outlook.risk) if outlook.risk else (first,)
+    waiting = {row.name: " on ".join((row.state, *row.nodes[:1])) for row in workloads if not row.is_running}
+    if (crashes := _describe_crashes(workloads)) and not (story and waiting):
+        return Outlook(Severity.WARNING, "CRASHED", " ".join([*story, crashes])), outlook
     if not story:
         return (outlook,)
-    if waiting := {row.name: " on ".join((row.state, *row.nodes[:1])) for row in workloads if not row.is_running}:
+    if waiting:
         first = Outlook(Severity.WARNING, "WAIT", " ".join([*story, *_describe_states(waiting)]))
         return (first,) if outlook.word == first.word else (first, outlook)
     is_all_running = not settled and 0 < len(workloads) == len(list_workloads(snapshot))
     if moves:
         return Outlook(Severity.INFO, "MOVED", " ".join(story)), outlook
     return Outlook(Severity.INFO, "OK", " ".join([*story, *["Everything is running."] * is_all_running])), outlook
+
+
+def _describe_crashes(workloads: Sequence[Workload]) -> str:
+    crashes = {row.name: ending for row in workloads if row.service and (ending := row.service.recent_crash)}
+    if len(crashes) > MOST_CRASHES:
+        return f"{_join_names(list(crashes))} have crashed."
+    return " ".join(f"{name} {describe_exit(ending)}." for name, ending in crashes.items())
 
 
 def _find_moves(snapshot: ClusterSnapshot, workloads: Sequence[Workload]) -> dict[str, _Move]:

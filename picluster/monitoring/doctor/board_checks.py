@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from picluster.core.conditions.boards import find_heavy_apps
 from picluster.core.model.timing import Timing
 from picluster.core.vitals import Reading, Verdict, judge, troubles
 from picluster.core.vitals.card_usage import describe_card_usage
-from picluster.core.vitals.thresholds import DISK
+from picluster.core.vitals.thresholds import DISK, TEMPERATURE
 from picluster.core.vitals.verdicts import ESSENTIAL
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import CheckFunction, Finding, for_each_node, good, unknown, warning
@@ -67,6 +68,12 @@ def _judge_readings(examined: ExaminedNode, evidence: Evidence) -> tuple[Reading
 
 
 def _reading_to_finding(reading: Reading, examined: ExaminedNode) -> Finding:
-    """Return the finding for a bad reading. The advice for a full disk names what takes the most space."""
+    """Return the finding for a bad reading. The advice for a full disk names what takes the most space, and that for a busy
+    board the app that uses most of it."""
+    if examined.snapshot and examined.own_view:
+        for app in find_heavy_apps(examined.snapshot, examined.own_view.name, [reading.name]):
+            seen = f"{reading}; {reading.reason}; {app.name} uses {app.amount}"
+            limit = f"if that is too much for {app.name}, see its log, limit it, or move it to another Pi"
+            return Finding(reading.verdict, seen, f"{reading.mend}; {limit}" if reading.name == TEMPERATURE.name else limit)
     users = describe_card_usage(examined.signs.card_users, examined.node) if reading.name == DISK.name else ""
     return Finding(reading.verdict, f"{reading}; {reading.reason}", users or reading.mend)

@@ -13,6 +13,8 @@ from picluster.core.conditions.cluster import list_conditions
 from picluster.core.conditions.link_faults import PathState, judge_paths
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.workloads import list_workloads
+from picluster.core.measures import MEGABYTE
+from picluster.core.model.services import Exit
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, Health, NodeState, NodeView, QuorumView, ServiceView
 from picluster.monitoring.web.board_metrics import build_board_metrics
 from picluster.monitoring.web.counters import MoveCounters
@@ -45,6 +47,12 @@ QUORUM: Mapping[str, tuple[str, Callable[[QuorumView], float]]] = {
     "voters_may_fail": ("How many more voters can fail without losing the majority.", lambda quorum: quorum.spare_votes),
     "quorum": ("Whether a majority of the voters is reachable.", lambda quorum: quorum.is_held),
 }
+EXITS: Mapping[str, tuple[str, Callable[[Exit], float | None]]] = {
+    "code": ("The code of this service's last exit on this node.", lambda ending: ending.code),
+    "signal": ("The signal that has caused that exit.", lambda ending: ending.signal),
+    "out_of_memory": ("Whether a lack of memory has caused that exit.", lambda ending: ending.is_out_of_memory),
+    "age_seconds": ("Time since that exit.", lambda ending: ending.ago_s),
+}
 
 
 def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> Iterator[Family]:
@@ -63,6 +71,7 @@ def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> 
         yield _make_gauge(suffix, help_text, [(cluster_labels, read_value(snapshot.quorum))])
     yield from _build_address_metrics(snapshot, counters, make_labels)
     yield from _build_service_metrics(snapshot.services, counters, make_labels)
+    yield from _build_container_metrics(snapshot.services, make_labels)
     yield from _build_takeover_metrics(snapshot, make_labels)
     yield from _build_node_metrics(snapshot.nodes, make_labels)
     links_by_node = zip(snapshot.nodes, judge_paths(snapshot), strict=True)
@@ -121,6 +130,23 @@ def _build_service_metrics(
         "Number of times this service has moved to another node since counting began.",
         moves,
     )
+
+
+def _build_container_metrics(services: Sequence[ServiceView], make_labels: Callable[..., Labels]) -> Iterator[Family]:
+    reports = {
+        make_labels(app=service.app_name, service=service.name, node=report.node): report
+        for service in services
+        for report in service.nodes
+    }
+    cores = [(labels, _scale(report.cpu_percent, PERCENT)) for labels, report in reports.items()]
+    yield _make_gauge("service_cpu_cores", "How many cores this service has used in the last seconds.", cores)
+    memory = [(labels, _scale(report.memory_mb, MEGABYTE)) for labels, report in reports.items()]
+    yield _make_gauge("service_memory_bytes", "The memory that this service uses, without cached files.", memory)
+    restarts = tuple((labels, float(report.restarts)) for labels, report in reports.items())
+    yield Family("picluster_service_restarts_total", Kind.COUNTER, "Restarts after this service has exited.", restarts)
+    for suffix, (help_text, read_value) in EXITS.items():
+        values = [(labels, read_value(report.last_exit)) for labels, report in reports.items() if report.last_exit]
+        yield _make_gauge(f"service_last_exit_{suffix}", help_text, values)
 
 
 def _build_takeover_metrics(snapshot: ClusterSnapshot, make_labels: Callable[..., Labels]) -> Iterator[Family]:

@@ -22,9 +22,11 @@ from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import format_duration, spell_count
+from picluster.core.texts.exits import describe_last_exit
 from picluster.core.texts.headlines import list_headlines
 from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
+from picluster.core.texts.usage import describe_usage
 from picluster.core.vitals import Reading, Verdict, judge, worst
 from picluster.lights.colour_fallback import assign_panel_lights
 from picluster.lights.state_colours import Light, Pattern
@@ -177,6 +179,8 @@ def _render_workload(workload: Workload) -> Markup:
             successor = f"{successor}: {verdict.text}"
             tone = tone if verdict.proof is Proof.TRIED else "quiet"
         facts.insert(0, element("span", successor, kind=tone))
+    if workload.service and (usage := describe_usage(workload.service)):
+        facts.append(element("span", usage, kind="quiet"))
     if workload.floating is not None:
         facts.append(element("span", workload.floating.address, kind="quiet"))
     return element(
@@ -185,6 +189,7 @@ def _render_workload(workload: Workload) -> Markup:
         element("b", name),
         element("div", *_render_location(workload), kind="place"),
         element("p", *facts, kind="note facts") if facts else None,
+        _render_last_exit(workload),
         _render_last_move(workload),
         kind="held" if workload.is_running else None,
     )
@@ -203,6 +208,15 @@ def _render_location(workload: Workload) -> list[Markup]:
     since = "" if workload.for_s is None else f" for {format_duration(workload.for_s)}"
     # The key is the node's name, so that a new holder is a new element and its arrival is animated.
     return [element("b", nodes[0], kind="holder", data_key=nodes[0]), element("span", other_nodes + since, kind="quiet")]
+
+
+def _render_last_exit(workload: Workload) -> Markup | None:
+    """Render the workload's last crash, unless that is older than a day."""
+    service = workload.service
+    if not (service and (ending := service.last_exit) and ending.is_crash and ending.ago_s <= DAY_S):
+        return None
+    text = f"{ending.service} {describe_last_exit(ending, service.restarts)}"
+    return element("p", text, kind=f"note {'warning' if service.recent_crash else 'quiet'}")
 
 
 def _render_last_move(workload: Workload) -> Markup | None:

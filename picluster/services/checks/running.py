@@ -31,6 +31,7 @@ NOT_WELL = (
     ConditionKind.SERVICE_DOWN,
     ConditionKind.SERVICE_CHANGING,
     ConditionKind.SERVICE_DEGRADED,
+    ConditionKind.SERVICE_CRASHED,
     ConditionKind.SERVICE_WARNING,
     ConditionKind.SITE_DOWN,
     ConditionKind.OUTDATED,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 
@@ -14,15 +15,23 @@ from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import find_node_rehearsal
 from picluster.core.conditions.service_health import is_well
-from picluster.core.conditions.services import choose_fix, judge_service_severity
+from picluster.core.conditions.services import advise_on_exit, choose_fix, judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
-from picluster.core.console.dialogue import show_lines
+from picluster.core.console.dialogue import count_columns, show_lines
 from picluster.core.model.events import Severity
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.app_rows import LAYER_CODES, list_app_rows
-from picluster.core.texts.app_table import build_app_row, format_app_table, has_one_copy, list_calm_apps, list_exposed_apps
+from picluster.core.texts.app_table import (
+    USUAL_COLUMNS,
+    build_app_row,
+    format_app_table,
+    has_one_copy,
+    list_calm_apps,
+    list_exposed_apps,
+)
+from picluster.core.texts.exits import describe_last_exit
 from picluster.core.texts.links import find_link, localize_url
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.core.texts.service_data import describe_copy_age
@@ -33,6 +42,7 @@ from picluster.core.texts.services import (
     describe_reason,
     describe_successor,
 )
+from picluster.core.texts.usage import describe_usage
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import part_name
 from picluster.inventory.value_reader import suggest_option
@@ -67,13 +77,13 @@ def print_service_states(
         json_services = [{**service_to_json(snapshot, view), "app": view.app or None} for view in views]
         print(json.dumps(json_services, indent=2))
     elif is_brief and not name:
-        show_lines(*describe_overview(snapshot))
+        show_lines(*describe_overview(snapshot, count_columns(sys.stdout) or USUAL_COLUMNS))
     else:
         show_lines(*describe_service_states(snapshot, name))
     return 0 if all(map(is_well, views)) else 1
 
 
-def describe_overview(snapshot: ClusterSnapshot) -> Iterator[str]:
+def describe_overview(snapshot: ClusterSnapshot, columns: int = USUAL_COLUMNS) -> Iterator[str]:
     """Yield the lines of `picluster ps`: a row for each app that is well, all about the others, and absent Pis."""
     rows = list_calm_apps(snapshot)
     remarks = []
@@ -89,7 +99,7 @@ def describe_overview(snapshot: ClusterSnapshot) -> Iterator[str]:
     order = [view.app_name for view in snapshot.services]
     details = [*describe_service_states(snapshot, without={row.app for row in rows}), *remarks]
     details += [f"{SIGNS[absence.severity]} {absence}" for absence in list_conditions_of_kind(snapshot, *ABSENCES)]
-    yield from format_app_table(sorted(rows, key=lambda row: order.index(row.app)))
+    yield from format_app_table(sorted(rows, key=lambda row: order.index(row.app)), columns)
     if rows and details:
         yield ""
     yield from details
@@ -125,7 +135,8 @@ def describe_service_states(
         yield f"{SIGNS[judge_service_severity(service, snapshot)]} {name:<{width}}  {describe_place(service)}"
         indent = " " * (width + 4)
         steps = dict.fromkeys((*_describe_layer_steps(service), *_describe_next_steps(snapshot, name, service)))
-        yield from (f"{indent}{line}" for line in steps)
+        containers = [view for view in snapshot.services if view.app_name == name] or [service]
+        yield from (f"{indent}{line}" for line in (*_describe_containers(containers, in_full=bool(only)), *steps))
         if service.app and any(later.app == service.app for _, later in entries[index + 1 :]):
             continue  # the rest is said once for an app
         if not has_no_majority and (reason := describe_reason(snapshot, service)):
@@ -149,6 +160,19 @@ def _describe_only_copies(snapshot: ClusterSnapshot, apps: Collection[str]) -> I
     for condition in list_conditions_of_kind(snapshot, ConditionKind.DATA_SET_ASIDE):
         if condition.subject in apps:
             yield from (f"! {condition.text}", f"    {condition.fix[0].lower()}{condition.fix[1:]}")
+
+
+def _describe_containers(containers: Sequence[ServiceView], *, in_full: bool) -> Iterator[str]:
+    """Yield the recent crashes, and `in_full` also the usage and earlier exits."""
+    for view in containers:
+        subject = view.name if containers[1:] else "it"
+        if in_full and (usage := describe_usage(view)):
+            yield f"{subject} uses {usage}"
+        if ending := view.last_exit if in_full else view.recent_crash:
+            yield f"{subject} {describe_last_exit(ending, view.restarts)}"
+        if view.recent_crash:
+            advice, command = advise_on_exit(view)
+            yield f"{advice.lower()}: {command}"
 
 
 def _describe_layer_steps(service: ServiceView) -> Iterator[str]:
@@ -221,6 +245,10 @@ def service_to_json(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str
         "if_it_died": describe_successor(snapshot, service),
         "takeover": build_takeover_json(predict_service_succession(snapshot, service)),
         "copy_age_s": service.data.copy_age_s if service.data else None,
+        "cpu_percent": service.cpu_percent,
+        "memory_mb": service.memory_mb,
+        "restarts": service.restarts,
+        "last_exit": to_plain(service.last_exit),
         "nodes": to_plain(service.nodes),
         "sites": list(service.sites),
     }

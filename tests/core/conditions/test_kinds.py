@@ -13,7 +13,7 @@ from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import Severity
 from picluster.core.model.messages import OnlyCopy
-from picluster.core.model.services import Rehearsal, RehearsalOutcome
+from picluster.core.model.services import Exit, Rehearsal, RehearsalOutcome
 from picluster.core.model.snapshot import BackupState, DataView, Health, NodeState
 from picluster.core.model.vitals import PartFailure, Vitals
 from tests.core.conditions.snapshots import (
@@ -116,6 +116,9 @@ KINDS = {
         (cluster(everywhere(FAILED, address=None)), WARNING, HEALTHY, LOG),
         (cluster(everywhere(UNHEALTHY)), BAD, DEGRADED, LOG),
         (cluster(everywhere(STOPPED)), BAD, DEGRADED, LOG),
+    ],
+    ConditionKind.SERVICE_CRASHED: [
+        (cluster(once(last_exit=Exit(3, node="pi1"))), WARNING, HEALTHY, "its last lines: picluster logs wiki --previous")
     ],
     ConditionKind.SERVICE_WARNING: [
         (running(Code.NEEDED_SIGKILL), WARNING, HEALTHY, LOG),

@@ -18,9 +18,11 @@ from tests.monitoring.doctor.faults import (
     WARNING,
     findings,
     signs,
+    snapshot,
     vitals,
 )
 from tests.monitoring.doctor.scene import (
+    HOME,
     spoiled,
 )
 
@@ -36,6 +38,18 @@ def test_some_boards_stay_off_unless_they_are_told_otherwise(model):
     assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\n").verdict is BAD
     assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\nPOWER_OFF_ON_HALT=0\n").verdict is Verdict.GOOD
     assert finding("[all]\nBOOT_UART=0\n").verdict is Verdict.GOOD
+
+
+@pytest.mark.parametrize(("check", "amount"), [("load", "98 % CPU"), ("memory", "812 MB")])
+def test_the_finding_of_a_busy_board_names_the_app(check, amount):
+    home = replace(HOME, nodes=(replace(HOME.nodes[0], cpu_percent=98.0, memory_mb=812),))
+
+    def make_busy(one):
+        return replace(snapshot(services=(home,))(one), vitals=replace(one.vitals, load_percent=250, memory_percent=92))
+
+    [finding] = (one for one in findings(spoiled("pi1", make_busy), check) if one.verdict is WARNING)
+    assert finding.seen.endswith(f"; home uses {amount}")
+    assert "move it to another Pi" in finding.fix
 
 
 def test_a_pi_5_does_not_stay_off_unless_it_is_told_to():
