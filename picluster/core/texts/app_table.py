@@ -30,13 +30,16 @@ class AppRow(NamedTuple):
     runs_on: str
     successor: str
     copy: str
-    restarts: str
-    cpu: str
-    memory: str
     link: str
+    restarts: str = ""
+    cpu: str = ""
+    memory: str = ""
+
+    def list_cells(self) -> tuple[str, ...]:
+        return self.app, self.runs_on, self.successor, self.copy, self.restarts, self.cpu, self.memory, self.link
 
 
-HEADINGS = AppRow("app", "on", "if its Pi dies", "copy", "restarts", "cpu", "memory", "link")
+HEADINGS = AppRow("app", "on", "if its Pi dies", "copy", "link", "restarts", "cpu", "memory")
 NUMBER_COLUMNS = (4, 5, 6)
 
 
@@ -73,14 +76,15 @@ def build_app_row(snapshot: ClusterSnapshot, name: str, view: ServiceView, succe
     cpu = "" if view.cpu_percent is None else format_cpu(view.cpu_percent)
     memory = format_memory(view.memory_mb) if view.memory_mb else ""
     link = _find_link(snapshot, view)
-    return AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), restarts, cpu, memory, link)
+    return AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), link, restarts, cpu, memory)
 
 
 def format_app_table(rows: Sequence[AppRow], columns: int = USUAL_COLUMNS) -> list[str]:
     """A column of numbers is left out if no app has one. CPU and memory are also left out if they do not fit."""
     hidden = {name: "" for name in ("restarts", "cpu", "memory") if not any(getattr(row, name) for row in rows)}
     for blanks in (hidden, hidden | {"cpu": "", "memory": ""}):
-        heading, *lines = format_table([row._replace(**blanks) for row in (HEADINGS, *rows)], right=NUMBER_COLUMNS)
+        cells = (row._replace(**blanks).list_cells() for row in (HEADINGS, *rows))
+        heading, *lines = format_table(cells, right=NUMBER_COLUMNS)
         if max(map(count_cells, (heading, *lines))) + len("✓ ") <= columns:
             break
     signs = ("!" if row.successor == NO_SUCCESSOR else "✓" for row in rows)
