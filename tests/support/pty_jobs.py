@@ -6,6 +6,7 @@ pipe when the job stops or ends, as bash would see it; it changes no mode of the
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import fcntl
 import os
@@ -55,6 +56,7 @@ class Job:
         self._master, self._slave, self._told, self._orders = master, slave, told, orders
         self.before = self.modes()
         self.output = ""
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")  # a read may end within a character
         self._messages = ""
         self.pid = 0
 
@@ -77,11 +79,11 @@ class Job:
             assert time.monotonic() < deadline, f"no {what} in time; the job wrote {self.output[-2000:]!r}"
             for ready in select.select([self._master, self._told], [], [], 0.01)[0]:
                 with contextlib.suppress(OSError):
-                    text = os.read(ready, 65536).decode(errors="replace")
+                    data = os.read(ready, 65536)
                     if ready == self._master:
-                        self.output += text
+                        self.output += self._decoder.decode(data)
                     else:
-                        self._messages += text
+                        self._messages += data.decode()
 
     def shows(self, text: str) -> None:
         """Wait until the job has written this, and forget everything up to there."""
