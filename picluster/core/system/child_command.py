@@ -62,6 +62,10 @@ class ChildCommand:
         """The command's exit code, or None while it runs."""
         return self._child.process.poll()
 
+    def interrupt(self) -> None:
+        """Send the command Ctrl-C."""
+        self._child.interrupt()
+
     def wait(self, emit: Callable[[str], None], ask: Ask) -> int:
         """Wait for the command's end and return its exit code. Pass its output to `emit`, its questions to `ask`, and Ctrl-C
         to the command."""
@@ -79,7 +83,7 @@ class ChildCommand:
                     self.answer(ask(question, self.is_secret))
                 time.sleep(POLL_INTERVAL_S)
             except KeyboardInterrupt:
-                self._child.interrupt()
+                self.interrupt()
 
     def _collect_output(self) -> None:
         output, terminal = self._child.read_output()
