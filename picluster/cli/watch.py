@@ -43,6 +43,7 @@ from picluster.core.system.child_command import ChildCommand
 from picluster.dashboard.actions import ClusterActions, CommandArguments
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.commands.status import EXIT_CODES
+from picluster.dashboard.exit_logs import ExitLogs
 from picluster.dashboard.export import render_for_stdout, render_svg
 from picluster.dashboard.live import Source, Wirings
 from picluster.dashboard.live import run as run_dashboard
@@ -91,10 +92,14 @@ def run(options: WatchOptions) -> int:
         recording = None
         if options.record:
             recording = Recording(undo.enter_context(options.record.open("w", encoding="utf-8")), "picluster watch")
-        actions = ClusterActions(
-            lambda arguments: ChildCommand(build_action_command(arguments, path, options.run_dir), PROGRAM)
-        )
-        run_dashboard(source, actions, recording, wirings)
+
+        def begin(arguments: CommandArguments) -> ChildCommand:
+            return ChildCommand(build_action_command(arguments, path, options.run_dir), PROGRAM)
+
+        actions = ClusterActions(begin)
+        exit_logs = ExitLogs(begin)
+        undo.callback(exit_logs.close)
+        run_dashboard(source, actions, recording, wirings, exit_logs.read_lines)
     if actions.is_busy and isinstance(actions.command, ChildCommand):
         show_message("waiting for the last command:")
         actions.command.wait(show_message, lambda question, secret: ask_at_terminal(question, secret=secret))

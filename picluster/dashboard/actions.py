@@ -19,6 +19,7 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_refusal
 from picluster.dashboard.navigation import row_key
 from picluster.dashboard.panels.footer import Key
+from picluster.dashboard.wording import name_service
 
 CommandArguments = tuple[str, ...]
 """A verb and its arguments."""
@@ -54,6 +55,10 @@ class ChildCommand(Protocol):
         """Send the text to the command as the answer to its question."""
         ...
 
+    def interrupt(self) -> None:
+        """Send the command Ctrl-C."""
+        ...
+
 
 CommandStarter = Callable[[CommandArguments], ChildCommand]
 
@@ -74,13 +79,15 @@ class ClusterActions:
     """Handles the keys of `picluster watch` that run commands. Implements `picluster.dashboard.live.Operator`."""
 
     keys = (
-        Key("↑↓", "choose"),
+        Key("↑↓ Enter", "details"),
+        Key("C M", "sort"),
         Key("l", "log", "the latest log lines of the selected service, or of a node's agent"),
         Key("r", "restart", "restart the selected service"),
         Key("m", "move", "move the selected service, or move one to the selected node"),
         Key("s", "standby", "put the selected node on standby, or end its standby"),
-        Key("d", "drill", "crash the selected holder, and measure the outage"),
+        Key("d", "drill", "crash the selected node, and measure the outage"),
         Key("i", "identify", "blink the selected node's LEDs to locate it"),
+        Key("p", "previous", "the log of the selected service before it last exited"),
     )
 
     def __init__(self, begin: CommandStarter, now_s: Callable[[], float] = time.monotonic) -> None:
@@ -252,7 +259,7 @@ def _choose_action(key: str, snapshot: ClusterSnapshot, chosen: str) -> CommandA
     row = next((row for row in list_workloads(snapshot) if row_key(row.name) == chosen), None)
     if node is not None and key == "m" and node.state in (NodeState.SILENT, NodeState.LEFT):
         return f"{node.name} is not responding, so nothing can move to it"
-    if node is not None and key != "r":
+    if node is not None and key not in "rp":
         build_confirmation = {
             "s": _build_standby_confirmation,
             "m": _build_move_to_node_confirmation,
@@ -262,13 +269,15 @@ def _choose_action(key: str, snapshot: ClusterSnapshot, chosen: str) -> CommandA
         return build_confirmation(node, snapshot) if build_confirmation else ("logs", node.name)
     if row is not None and key == "m":
         return _build_service_move_confirmation(row, snapshot)
+    if row is not None and row.service is not None and key == "p":
+        return "services", "logs", row.name, "--previous"
     if row is not None and row.service is not None and key in "lr":
         return (
             _build_restart_confirmation(row.name, stopped=row.service.stopped)
             if key == "r"
             else ("services", "logs", row.name)
         )
-    needed_selection = {"r": "service", "l": "service or node", "m": "service or node"}.get(key, "node")
+    needed_selection = {"r": "service", "p": "service", "l": "service or node", "m": "service or node"}.get(key, "node")
     return f"which {needed_selection}? Select one with the arrow keys first"
 
 
@@ -278,7 +287,7 @@ def _build_restart_confirmation(service: str, *, stopped: bool) -> Confirmation:
     With `stopped`, y runs `services start`; without it, `services restart`.
     """
     verb = "start" if stopped else "restart"
-    return Confirmation(f"{verb} {service}?  y/n", {"y": ("services", verb, service)})
+    return Confirmation(f"{verb} {name_service(service)}?  y/n", {"y": ("services", verb, service)})
 
 
 def _build_service_move_confirmation(row: Workload, snapshot: ClusterSnapshot) -> Confirmation | str:
@@ -290,7 +299,9 @@ def _build_service_move_confirmation(row: Workload, snapshot: ClusterSnapshot) -
     targets = [node for node, refusal in refusals.items() if not refusal][:9]
     if not targets:
         return next(iter(refusals.values()), f"no other node can take over {row.name}")
-    moving_names = join_with_and([other.name for other in list_workloads(snapshot) if other.floating == floating])
+    moving_names = join_with_and(
+        [name_service(other.name) for other in list_workloads(snapshot) if other.floating == floating]
+    )
     commands: dict[str, CommandArguments] = {
         str(key): ("move", floating.name, "--to", node) for key, node in enumerate(targets, 1)
     }
@@ -347,7 +358,7 @@ def _build_identify_confirmation(node: NodeView, _snapshot: ClusterSnapshot) -> 
 def _build_drill_confirmation(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     """Return the question that starts a drill once the node's name is typed, or a message if the node holds no address."""
     if not node.holds:
-        holders = " or ".join(node.name for node in snapshot.nodes if node.holds) or "another node once it holds one"
-        return f"a drill crashes a holder, but {node.name} holds no address: choose {holders}"
+        holders = " or ".join(node.name for node in snapshot.nodes if node.holds) or "another node once it has one"
+        return f"a drill crashes a serving Pi, but {node.name} has no address: choose {holders}"
     text = f"a drill crashes {node.name} as if its plug were pulled. Type its name to start:"
     return Confirmation(text, {"enter": ("drill", "--address", node.holds[0], "--yes")}, node.name)

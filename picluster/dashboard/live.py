@@ -19,13 +19,14 @@ from picluster.core.conditions.workloads import list_workloads
 from picluster.core.console.canvas import Line
 from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.core.console.glyphs import choose_glyphs
+from picluster.core.model.services import Exit
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.portable.terminal import Terminal
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.export import render_plain_text
-from picluster.dashboard.navigation import Navigation
+from picluster.dashboard.navigation import Navigation, Page
 from picluster.dashboard.panels.footer import Key
-from picluster.dashboard.screen import View, draw_screen, list_selectable
+from picluster.dashboard.screen import View, draw_screen, find_chosen_workload, list_selectable
 from picluster.lights.boards import Wiring
 from picluster.lights.lamp_glyphs import apply_blinking
 
@@ -33,6 +34,8 @@ Source = Callable[[], ClusterSnapshot]
 """Returns the latest snapshot without waiting. Another thread may produce it, since snapshots are immutable."""
 Wirings = Callable[[], Mapping[str, Wiring]]
 """Returns the LEDs that the inventory now gives each node."""
+LastLines = Callable[[Exit | None], tuple[str, ...]]
+"""Returns the log before the exit that is on the screen, without waiting."""
 
 REDRAW_S = 0.125
 """Eight frames a second: enough for every blink pattern."""
@@ -93,7 +96,13 @@ class ReadOnlyOperator:
         """Ignore the key, since the dashboard is read-only."""
 
 
-def watch(source: Source, operator: Operator, tape: Recording | None = None, wirings: Wirings = dict) -> None:
+def watch(
+    source: Source,
+    operator: Operator,
+    tape: Recording | None = None,
+    wirings: Wirings = dict,
+    last_lines: LastLines | None = None,
+) -> None:
     """Draw the live dashboard and handle keys until `q`, or until the terminal or the parent process ends. `source` gives
     the snapshots, `operator` handles the keys for actions, and `tape` records all that is drawn.
 
@@ -116,7 +125,10 @@ def watch(source: Source, operator: Operator, tape: Recording | None = None, wir
             snapshot = source()
             operator.turn()
             view = replace(view, keys=operator.keys, prompt=operator.prompt, report=operator.report)
-            current_state = (columns, rows, view.browsing, view.prompt, view.report, select_significant_state(snapshot))
+            if last_lines is not None:
+                view = replace(view, last_lines=last_lines(_find_shown_exit(snapshot, view.browsing)))
+            texts = (view.prompt, view.report, view.last_lines)
+            current_state = (columns, rows, view.browsing, texts, select_significant_state(snapshot))
             if current_state != drawn_state or began_ns - sampled_ns > SAMPLE_INTERVAL_NS:
                 sampled_ns = began_ns
                 view = replace(view, past=view.past.with_snapshot(snapshot, began_ns), wirings=wirings())
@@ -135,9 +147,14 @@ def watch(source: Source, operator: Operator, tape: Recording | None = None, wir
                 view = replace(view, browsing=_dispatch_key(key, view.browsing, operator, snapshot))
 
 
+def _find_shown_exit(snapshot: ClusterSnapshot, navigation: Navigation) -> Exit | None:
+    row = find_chosen_workload(snapshot, navigation.chosen) if navigation.page is Page.NODE else None
+    return row.service.last_exit if row and row.service else None
+
+
 def _dispatch_key(key: str, navigation: Navigation, operator: Operator, snapshot: ClusterSnapshot) -> Navigation:
     """Return the navigation after this key. Keys that it does not handle, and answers to questions, go to the operator."""
-    names = list_selectable(snapshot, navigation.filter)
+    names = list_selectable(snapshot, navigation.filter, navigation.order)
     is_answer = operator.asking or (key == "escape" and bool(operator.report))
     new_navigation = None if is_answer else navigation.handle_key(key, names)
     if new_navigation is None:
@@ -152,6 +169,7 @@ def select_significant_state(snapshot: ClusterSnapshot) -> Hashable:
         tuple((node.name, node.state, node.holds, node.note) for node in snapshot.nodes),
         tuple((floating.name, floating.holder) for floating in snapshot.addresses),
         tuple((row.name, row.state, row.nodes, row.successor) for row in list_workloads(snapshot)),
+        tuple(view.restarts for view in snapshot.services),
         snapshot.quorum.alive,
         snapshot.events[-1:],
         snapshot.notices,
@@ -177,9 +195,15 @@ def print_on_change(source: Source, output: TextIO) -> None:
         time.sleep(POLL_S)
 
 
-def run(source: Source, operator: Operator | None = None, tape: Recording | None = None, wirings: Wirings = dict) -> None:
+def run(
+    source: Source,
+    operator: Operator | None = None,
+    tape: Recording | None = None,
+    wirings: Wirings = dict,
+    last_lines: LastLines | None = None,
+) -> None:
     """Show the interactive dashboard on a terminal; without one, print plain text at every change."""
     if Terminal.usable():
-        watch(source, operator or ReadOnlyOperator(), tape, wirings)
+        watch(source, operator or ReadOnlyOperator(), tape, wirings, last_lines)
     else:
         print_on_change(source, sys.stdout)

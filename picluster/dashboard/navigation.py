@@ -1,6 +1,6 @@
 """The visible page, the selected node and the filter, and how keys change them. Pure.
 
-The dashboard itself uses few keys, and only the letter `q`; all others go to the `Operator`.
+The dashboard itself uses few keys, and only the letters `q`, `C` and `M`; all others go to the `Operator`.
 """
 
 from __future__ import annotations
@@ -9,9 +9,13 @@ import enum
 from collections.abc import Sequence
 from dataclasses import replace
 
+from picluster.core.console.recent_history import APP_CPU, APP_MEMORY, Measure
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.snapshot import ServiceView
 
 HELP_SECTIONS = ("keys", "lamps", "columns")
+ORDERS = {"C": APP_CPU, "M": APP_MEMORY}
+"""The keys that sort the services, as in k9s."""
 
 
 class Page(enum.Enum):
@@ -42,6 +46,7 @@ class Navigation:
     """Whether the user types the filter."""
     help_section: str = HELP_SECTIONS[0]
     """The section with which the help page begins if it does not fit the screen."""
+    order: Measure[ServiceView] | None = None
 
     def handle_key(self, key: str, names: Sequence[str]) -> Navigation | None:
         """Return the navigation after this key, or None if it is no navigation key. `names` are the selectable rows and
@@ -61,6 +66,8 @@ class Navigation:
                 return self._toggle_page(Page.LINKS)
             case "enter":
                 return replace(self, page=Page.NODE, chosen=self.chosen or names[0]) if names else self
+            case "C" | "M":
+                return replace(self, page=Page.OVERVIEW, order=None if self.order is ORDERS[key] else ORDERS[key])
             case "/":
                 return replace(self, page=Page.OVERVIEW, typing=True)
             case "escape":

@@ -12,12 +12,12 @@ from dataclasses import field, replace
 
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
-from picluster.core.conditions.workloads import list_workloads
+from picluster.core.conditions.workloads import Workload, list_workloads
 from picluster.core.console.canvas import Frame, Line, Panel, RenderableLines, combine_panels
 from picluster.core.console.glyphs import UNICODE, Glyphs
-from picluster.core.console.recent_history import RecentHistory
+from picluster.core.console.recent_history import Measure, RecentHistory
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.panels import (
     addresses,
@@ -86,6 +86,8 @@ class View:
     """Whether to draw the line of keys."""
     wirings: Mapping[str, Wiring] = field(default_factory=dict, hash=False)
     """The LEDs of the nodes, as far as they are known."""
+    last_lines: tuple[str, ...] = ()
+    """What the selected service wrote before it last exited, or why that is not shown."""
 
 
 def draw_screen(snapshot: ClusterSnapshot, width: int, height: int, view: View) -> list[Line]:
@@ -96,7 +98,7 @@ def draw_screen(snapshot: ClusterSnapshot, width: int, height: int, view: View) 
         for node in snapshot.nodes
         if node.name in view.wirings
     }
-    frame = Frame(width, view.glyphs, view.past, navigation.chosen, navigation.filter, leds)
+    frame = Frame(width, view.glyphs, view.past, navigation.chosen, navigation.filter, leds, navigation.order)
     footer_lines = _draw_footer(view, frame)[3 - height :] if view.interactive and height > 3 else []
     footer_lines = [
         *command_output.render_command_output(view.report, frame, max(0, height - 3 - max(1, len(footer_lines)))),
@@ -109,13 +111,17 @@ def draw_screen(snapshot: ClusterSnapshot, width: int, height: int, view: View) 
     return [*header_lines, *body, *footer_lines]
 
 
-def list_selectable(snapshot: ClusterSnapshot, filter_text: str) -> list[str]:
+def list_selectable(snapshot: ClusterSnapshot, filter_text: str, order: Measure[ServiceView] | None = None) -> list[str]:
     """Return what the arrow keys can select under this filter: the keys of the services' rows, then the names of the nodes.
 
     Only those that match every word of `filter_text` are listed; an empty one gives all.
     """
-    rows = [row_key(row.name) for row in services.list_visible_workloads(snapshot, filter_text)]
+    rows = [row_key(row.name) for row in services.list_visible_workloads(snapshot, filter_text, order)]
     return [*rows, *(node.name for node in snapshot.nodes if nodes.matches_filter(node, filter_text))]
+
+
+def find_chosen_workload(snapshot: ClusterSnapshot, chosen: str) -> Workload | None:
+    return next((row for row in list_workloads(snapshot) if row_key(row.name) == chosen), None)
 
 
 def _draw_body(snapshot: ClusterSnapshot, frame: Frame, height: int, view: View) -> list[Line]:
@@ -140,8 +146,9 @@ def _draw_body(snapshot: ClusterSnapshot, frame: Frame, height: int, view: View)
             )
         case Page.LINKS:
             return spacer + _draw_nodes_page(snapshot, frame, height)
-    row = next((row for row in list_workloads(snapshot) if row_key(row.name) == frame.chosen), None)
-    return spacer + (draw_service_page(row, snapshot, frame, height) if row else draw_node_page(snapshot, frame, height))
+    if row := find_chosen_workload(snapshot, frame.chosen):
+        return spacer + draw_service_page(row, view.last_lines, snapshot, frame, height)
+    return spacer + draw_node_page(snapshot, frame, height)
 
 
 def _draw_overview(snapshot: ClusterSnapshot, frame: Frame, height: int, *, interactive: bool) -> list[Line]:
@@ -232,8 +239,9 @@ def _draw_bottom(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[L
 
 
 def _list_bottom_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
-    """The matrix of links gets its lines before the cards get graphs."""
-    return 3, 5, 6, max(8, min(12, 1 + links.PANEL.heights(snapshot, frame)[-1])), 12, 12, 12, 200
+    """The matrix of links gets its lines before the cards get graphs, and the events get what those leave."""
+    with_links = max(8, min(12, 1 + links.PANEL.heights(snapshot, frame)[-1]))
+    return 3, 5, 6, *[with_links] * (1 + len(cards.GRAPH_HEIGHTS)), 200
 
 
 BOTTOM = Panel(_draw_bottom, _list_bottom_heights)

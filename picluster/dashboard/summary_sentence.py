@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from picluster.core.model.snapshot import NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import spell_count
+from picluster.lights.lamp_glyphs import name_state
 
 TROUBLE_STATES = (
     NodeState.SILENT,
@@ -20,9 +21,9 @@ TROUBLE_STATES = (
 
 
 def describe_reserve(quorum: QuorumView) -> str:
-    """Return how many more voters may fail, such as `one more may fail`, or `no quorum`."""
+    """Return how many more voters may fail, such as `one more may fail`, or `too few Pis`."""
     if not quorum.is_held:
-        return "no quorum"
+        return "too few Pis"
     return f"{spell_count(quorum.spare_votes)} more may fail" if quorum.spare_votes else "no more may fail"
 
 
@@ -30,4 +31,4 @@ def describe_state_counts(nodes: Iterable[NodeView]) -> str:
     """Return how many nodes are in which state, the worst first, such as `1 silent, 6 ready`."""
     counts = Counter(node.state for node in nodes)
     order = (*TROUBLE_STATES, *(state for state in NodeState if state not in TROUBLE_STATES))
-    return ", ".join(f"{counts[state]} {state.value}" for state in order if counts[state])
+    return ", ".join(f"{counts[state]} {name_state(state)}" for state in order if counts[state])

@@ -67,6 +67,11 @@ def _dim_lamps(line: Line, dark_patterns: Collection[Pattern]) -> Line:
     return line if changed is None else changed
 
 
+def name_state(state: NodeState) -> str:
+    """Return the word for a node's state on a screen. The state's value is what JSON has."""
+    return {NodeState.HOLDER: "serving", NodeState.NO_QUORUM: "cut off", NodeState.LEFT: "stopped"}.get(state, state.value)
+
+
 def word_style(state: NodeState) -> Style:
     return STATE_STYLES.get(state, PLAIN)
 
@@ -76,7 +81,7 @@ def draw_state_legend(frame: Frame) -> list[Line]:
     return [
         frame.draw_row(
             draw_state_lamp(state, light, frame),
-            (f" {frame.fit(state.value, 11)}", word_style(state)),
+            (f" {frame.fit(name_state(state), 11)}", word_style(state)),
             (light.reason, QUIET),
         )
         for state, light in LIGHTS.items()

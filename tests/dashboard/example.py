@@ -17,7 +17,7 @@ from picluster.core.console.recent_history import RecentHistory
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause
-from picluster.core.model.services import RunMode, ServiceState
+from picluster.core.model.services import Exit, RunMode, ServiceState
 from picluster.core.model.snapshot import (
     BackupState,
     ClientView,
@@ -159,7 +159,7 @@ SILENT = replace(
     addresses=(replace(WEB, held_for_s=12.0, last_move=MoveView("pi1", "pi3", Cause.SILENCE.value, 148.0, 12.0)), DNS),
     quorum=QuorumView(VOTERS, VOTERS[1:], 3),
     events=(
-        event("11:20:03.0", "web → pi1: no previous holder is known"),
+        event("11:20:03.0", "web → pi1: no other Pi is known to have had it"),
         event("12:03:28.9", "pi1 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:29.1", "web → pi3 after 148 ms: pi1 fell silent"),
     ),
@@ -168,10 +168,10 @@ NO_QUORUM = replace(
     HEALTHY,
     nodes=(
         _silent(1, 12.0),
-        node(2, NodeState.NO_QUORUM, note="hears 2 of 5 voters"),
+        node(2, NodeState.NO_QUORUM, note="hears 2 of 5 Pis"),
         _silent(3, 4.2),
         _silent(4, 4.1),
-        _witness(state=NodeState.NO_QUORUM, note="hears 2 of 5 voters"),
+        _witness(state=NodeState.NO_QUORUM, note="hears 2 of 5 Pis"),
     ),
     addresses=(replace(WEB, holder=None, held_for_s=None, lease_left_ms=0), replace(DNS, holder=None, held_for_s=None)),
     quorum=QuorumView(VOTERS, ("pi2", "nas"), 3),
@@ -179,8 +179,8 @@ NO_QUORUM = replace(
         *SILENT.events,
         event("12:03:36.8", "pi3 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:36.9", "pi4 fell silent: no power, no network, or hung", Severity.BAD),
-        event("12:03:37.0", "pi2 cannot reach a majority of the voters", Severity.BAD),
-        event("12:03:37.0", "no quorum: 2 of 5 voters online, 3 needed", Severity.BAD),
+        event("12:03:37.0", "pi2 cannot reach a majority", Severity.BAD),
+        event("12:03:37.0", "no majority: 2 of 5 votes, 3 needed", Severity.BAD),
     ),
     client=ClientView("", 139_800, 4_720, 1_000, 0.0, "nobody has answered for 4.1 s"),
 )
@@ -196,8 +196,8 @@ STANDBY = replace(
 PARTITION = replace(
     HEALTHY,
     nodes=(
-        node(1, NodeState.NO_QUORUM, note="hears 2 of 5 voters: itself, pi2", loss_to_percent=60, loss_from_percent=60),
-        node(2, NodeState.NO_QUORUM, note="hears 2 of 5 voters: itself, pi1", loss_to_percent=58, loss_from_percent=61),
+        node(1, NodeState.NO_QUORUM, note="hears 2 of 5 Pis: itself, pi2", loss_to_percent=60, loss_from_percent=60),
+        node(2, NodeState.NO_QUORUM, note="hears 2 of 5 Pis: itself, pi1", loss_to_percent=58, loss_from_percent=61),
         node(3, NodeState.HOLDER, holds=("web", "dns")),
         node(4, NodeState.DEGRADED, note="eth0 has no link at 100 Mbit/s or more", loss_to_percent=20, loss_from_percent=0),
         _witness(),
@@ -209,8 +209,8 @@ PARTITION = replace(
     quorum=QuorumView(VOTERS, ("pi3", "pi4", "nas"), 3),
     events=(
         *HISTORY,
-        event("12:03:32.9", "pi2 cannot reach a majority of the voters", Severity.BAD),
-        event("12:03:33.1", "dns → pi3 after 171 ms: pi2 lost its majority"),
+        event("12:03:32.9", "pi2 cannot reach a majority", Severity.BAD),
+        event("12:03:33.1", "dns → pi3: pi2 lost contact with the others"),
     ),
 )
 STARTING = ClusterSnapshot(
@@ -373,6 +373,37 @@ def ten_apps() -> ClusterSnapshot:
     )
 
 
+def busy_apps() -> ClusterSnapshot:
+    """Ten apps of two containers, and the reverse proxy: node-red spins, immich leaks, and miniflux exits with code 3."""
+    snapshot = ten_apps()
+    crashes = {
+        "immich-web": (1, Exit(137, 9, is_out_of_memory=True, ago_s=95, at_s=1.0, service="immich-web", node="pi3")),
+        "miniflux-web": (2, Exit(3, ago_s=12, at_s=2.0, service="miniflux-web", node="pi1")),
+    }
+    services = []
+    for number, app in enumerate(snapshot.services):
+        for part, cpu_percent, memory_mb in (("web", 1.0 + number * 7 % 9, 40 + number * 37 % 150), ("db", 1.0, 30)):
+            name = f"{app.name}-{part}"
+            restarts, ending = crashes.get(name, (0, None))
+            usage: dict[str, Any] = {
+                "cpu_percent": 98.0 if name == "node-red-web" else cpu_percent,
+                "memory_mb": 620 if name == "immich-web" else memory_mb,
+                "restarts": restarts,
+                "last_exit": ending,
+            }
+            reports = tuple(
+                replace(one, for_s=ending.ago_s if ending else one.for_s, **usage) if one.for_s else one for one in app.nodes
+            )
+            services.append(replace(app, name=name, app=app.name, nodes=reports, **usage))
+    proxy = ServiceView("front-door", "haproxy.service", RunMode.EVERYWHERE, "gitea", PIHOLE, cpu_percent=0.4, memory_mb=9)
+    events = (
+        event("03:10:23.0", "immich-web ran out of memory on pi3", Severity.WARNING),
+        event("03:11:02.4", "front-door runs on pi2"),
+        event("03:11:46.0", "miniflux-web exited with code 3 on pi1", Severity.WARNING),
+    )
+    return replace(snapshot, services=(*services, proxy), events=events)
+
+
 def stack(size: int) -> ClusterSnapshot:
     """A larger cluster: five voters, one holder, one silent node with a long name, one hot node, one on standby."""
     nodes = [node(number, voter=number <= 5) for number in range(1, size + 1)]
@@ -408,6 +439,7 @@ SCENES: Mapping[str, ClusterSnapshot] = {
     "house": hearing(HOUSE),
     "house-cut": hearing(after_cut(HOUSE)),
 }
+BUSY_APPS = hearing(busy_apps())
 
 
 def past_of(snapshot: ClusterSnapshot, minutes: float = 5) -> RecentHistory:
@@ -420,6 +452,7 @@ def past_of(snapshot: ClusterSnapshot, minutes: float = 5) -> RecentHistory:
         )
         addresses = tuple(_before(floating, last - second) for floating in snapshot.addresses)
         services = tuple(_following(service, snapshot.addresses, addresses) for service in snapshot.services)
+        services = tuple(_used(service, last - second) for service in services)
         earlier = replace(snapshot, nodes=nodes, addresses=addresses, services=services)
         past = past.with_snapshot(earlier, second * 1_000_000_000)
     return past.with_snapshot(snapshot, last * 1_000_000_000)
@@ -440,6 +473,16 @@ def _following(service: ServiceView, now: Sequence[FloatingView], before: Sequen
         if present.name == service.address and earlier.holder and earlier.holder != present.holder:
             return replace(service, nodes=(ServiceNodeView(earlier.holder, ServiceState.RUNNING, 7_000),))
     return service
+
+
+def _used(service: ServiceView, seconds: int) -> ServiceView:
+    """The service's usage so many seconds ago. Memory grows steadily between the times at which it runs out."""
+    if service.cpu_percent is None or service.memory_mb is None:
+        return service
+    ending = service.last_exit
+    share = (ending.ago_s - seconds - 1) % 150 / ending.ago_s if ending and ending.is_out_of_memory else 1
+    cpu_percent = service.cpu_percent * (1 - abs(math.sin(seconds / 17 + len(service.name))) / 4)
+    return replace(service, cpu_percent=cpu_percent, memory_mb=round(service.memory_mb * share))
 
 
 def _at(node: NodeView, index: int, second: int) -> NodeView:

@@ -138,7 +138,7 @@ def test_a_drill_needs_the_name_typed() -> None:
 def test_what_makes_no_sense_is_said_at_once() -> None:
     scene = Scene()
     assert "Select one with the arrow keys" in scene.press("", "s")
-    assert "pi1 holds no address: choose pi2 or pi3" in scene.press("pi1", "d")
+    assert "pi1 has no address: choose pi2 or pi3" in scene.press("pi1", "d")
     assert "no address can move to nas" in scene.press("nas", "m")
     assert not scene.actions.asking
     scene.now_s = 60.0

@@ -38,8 +38,8 @@ def test_the_row_has_the_state_of_the_worst_part_and_its_page_has_all():
     snapshot = house(2_000, replace(WEB, nodes=tuple(reports)))
     assert row_of(snapshot).state == "failed"
     page = screen(snapshot, 100, 50, View(browsing=Navigation(page=Page.NODE, chosen=row_key("news"))))
-    assert "news-web, 900 MB" in page
-    assert "news-db, 300 MB" in page
+    assert any(line.startswith(" web ") and "900 MB" in line for line in page.splitlines())
+    assert any(line.startswith(" db ") and "300 MB" in line for line in page.splitlines())
 
 
 def thirty(failed=()):

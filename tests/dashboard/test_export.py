@@ -11,6 +11,7 @@ import pytest
 from picluster.core.console.glyphs import ASCII
 from picluster.dashboard.export import render_for_stdout, render_plain_text, render_svg
 from picluster.dashboard.screen import View
+from picluster.lights.lamp_glyphs import name_state
 from tests.dashboard.example import DEMO_KEYS, HEALTHY, SCENES, stack
 
 
@@ -21,10 +22,10 @@ def test_plain_text_has_everything_and_no_commands(name: str) -> None:
     assert "\x1b" not in text
     assert all(line == line.rstrip() for line in text.split("\n"))
     for node in snapshot.nodes:
-        assert node.state.value in text
+        assert name_state(node.state) in text
     for floating in snapshot.addresses:
         assert floating.name in text
-    assert f"{len(snapshot.quorum.alive)} of {len(snapshot.quorum.voters)} voters" in text
+    assert f"{len(snapshot.quorum.alive)} of {len(snapshot.quorum.voters)} votes" in text
 
 
 def test_plain_text_of_a_large_stack_leaves_nobody_out() -> None:
@@ -62,5 +63,5 @@ def test_the_picture_is_the_same_each_time_and_asks_nobody() -> None:
 def test_the_picture_says_what_the_screen_says() -> None:
     root = read(render_svg(HEALTHY))
     words = " ".join("".join(element.itertext()) for element in root.iter() if element.tag.endswith("text"))
-    for word in ("healthy", "web", "pi3", "holder", "two more may fail"):
+    for word in ("healthy", "web", "pi3", "serving", "two more may fail"):
         assert word in words.replace("\xa0", " ")

@@ -38,7 +38,7 @@ def test_a_large_screen_is_used(width: int, height: int) -> None:
 def test_a_reading_that_no_board_has_gets_no_column(page: Page) -> None:
     bare = replace(HEALTHY, nodes=tuple(replace(node, vitals=None) for node in HEALTHY.nodes))
     drawn = "\n".join(text(draw_screen(bare, 200, 50, View(past=past_of(bare), browsing=Navigation(page)))))
-    assert "trip" in drawn
+    assert "ping" in drawn
     assert "temp" not in drawn
 
 

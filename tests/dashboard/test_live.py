@@ -93,7 +93,7 @@ def test_it_draws_listens_resizes_and_quits() -> None:
     with job(LIVE) as running:
         running.shows("Any one Pi can fail")
         running.type(b"3")
-        running.shows("No quorum: 2 of 5 voters alive")
+        running.shows("No majority: 2 of 5 votes")
         running.type(b"?")
         running.shows("cannot reach a majority, so holds no address")
         running.type(b"\x1b")

@@ -24,10 +24,10 @@ from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.panels.footer import Key
 from picluster.dashboard.screen import View, draw_screen, list_selectable, render
 from picluster.lights.boards import BOARDS, Wiring
-from picluster.lights.lamp_glyphs import apply_blinking
+from picluster.lights.lamp_glyphs import apply_blinking, name_state
 from picluster.lights.state_colours import LIGHTS
 from picluster.provision.nodes import command_output
-from tests.dashboard.example import DEMO_KEYS, HEALTHY, NO_QUORUM, SCENES, SILENT, STARTING, node, past_of, stack
+from tests.dashboard.example import BUSY_APPS, DEMO_KEYS, HEALTHY, NO_QUORUM, SCENES, SILENT, STARTING, node, past_of, stack
 
 SIZES = ((80, 24), (200, 50), (60, 15))
 VIEW = View(keys=DEMO_KEYS)
@@ -48,7 +48,7 @@ HOSTILE = replace(
     notices=("n" * 500, "two"),
 )
 WIRINGS = {"pi1": Wiring(), "pi2": Wiring("status-board", BOARDS["status-board"].lamps, panel=True), "pi3": Wiring("none")}
-EVERYTHING = {**SCENES, "empty": EMPTY, "hostile": HOSTILE}
+EVERYTHING = {**SCENES, "busy-apps": BUSY_APPS, "empty": EMPTY, "hostile": HOSTILE}
 
 
 def text(drawn: list[Line]) -> list[str]:
@@ -102,7 +102,7 @@ def test_the_help_page_looks_as_it_did(golden: Callable[[str, str], None]) -> No
     for key in DEMO_KEYS:
         assert key.meaning in drawn
     for state, light in LIGHTS.items():
-        assert state.value in drawn
+        assert name_state(state) in drawn
         assert light.reason in drawn
     golden("help-80x24.txt", "\n".join(line.rstrip() for line in drawn.split("\n")) + "\n")
 
@@ -151,7 +151,7 @@ def test_nothing_from_elsewhere_reaches_the_terminal_as_a_command(size: tuple[in
 def test_every_state_stands_there_as_a_word(name: str, size: tuple[int, int]) -> None:
     drawn = screen(SCENES[name], *size)
     for member in SCENES[name].nodes:
-        assert member.state.value in drawn
+        assert name_state(member.state) in drawn
 
 
 @pytest.mark.parametrize("size", [(80, 24), (60, 15), (40, 10)])
@@ -160,7 +160,7 @@ def test_nodes_that_are_not_shown_are_counted(size: tuple[int, int]) -> None:
     drawn = screen(snapshot, *size)
     hidden = next(line for line in drawn.split("\n") if " more: " in line)
     number = int(hidden.strip(" ↑↓").split()[0])
-    shown = len(re.findall(r"[○●◐✕] pi\S+ +(?:ready|holder|standby|silent)", drawn))
+    shown = len(re.findall(r"[○●◐✕] pi\S+ +(?:ready|serving|standby|silent)", drawn))
     assert number + shown == len(snapshot.nodes)
     assert " 1 standby, " in hidden
 
@@ -179,7 +179,7 @@ def test_an_address_that_nobody_holds_is_said_first() -> None:
     for width, height in SIZES:
         first, bar = [line for line in text(draw_screen(NO_QUORUM, width, height, VIEW)) if line.strip()][:2]
         assert "down" in first
-        assert "DOWN  pi1, pi3 and pi4 are down. No quorum: 2 of 5 voters" in bar
+        assert "DOWN  pi1, pi3 and pi4 are down. No majority: 2 of 5" in bar
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 35), (200, 50)])
@@ -206,7 +206,7 @@ def test_a_service_has_one_row_with_its_successor_and_its_data() -> None:
 def test_the_page_of_a_service_has_its_nodes_and_its_address() -> None:
     view = replace(VIEW, browsing=Navigation(Page.NODE, row_key("names")))
     drawn = screen(SCENES["services"], 80, 24, view)
-    for part in ("none: unhealthy on pi4", "unwell for 12 s: no answer for router.lan", "192.168.1.53", "lease"):
+    for part in ("none: unhealthy on pi4", "unwell for 12 s: no answer for router.lan", "192.168.1.53"):
         assert part in drawn
 
 

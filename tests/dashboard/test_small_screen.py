@@ -91,4 +91,4 @@ def test_nothing_is_called_down_before_the_first_heartbeat():
 
 def test_a_voter_that_is_cut_off_is_no_reserve():
     nodes = (replace(WELL.nodes[0], state=NodeState.NO_QUORUM), *WELL.nodes[1:])
-    assert "quorum ●●● one cut off" in read(replace(WELL, nodes=nodes), browsing=Navigation(Page.LINKS))
+    assert "majority ●●● one cut off" in read(replace(WELL, nodes=nodes), browsing=Navigation(Page.LINKS))

@@ -38,7 +38,7 @@ def predict_address_succession(snapshot: ClusterSnapshot, floating: FloatingView
         return Succession("", "no other candidate is ready" if floating.candidates[1:] else f"only {holder} may hold it")
     successor = floating.successors[0]
     if not keeps_majority(snapshot, successor, holder):
-        return Succession("", f"{successor} would not reach a majority of the voters")
+        return Succession("", f"{successor} would not reach a majority")
     return Succession(successor)
 
 

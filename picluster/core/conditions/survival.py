@@ -45,8 +45,8 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
         return Outlook(Severity.WARNING, "WAIT", "Waiting for the first heartbeats.")
     if not snapshot.quorum.is_held:
         quorum = snapshot.quorum
-        count = f"{len(quorum.alive)} of {len(quorum.voters)} voters alive, {quorum.needed} needed"
-        return Outlook(Severity.BAD, "DOWN", f"No quorum: {count}. No Pi may hold an address.")
+        count = f"{len(quorum.alive)} of {len(quorum.voters)} votes, {quorum.needed} needed"
+        return Outlook(Severity.BAD, "DOWN", f"No majority: {count}. No Pi may serve an address.")
     enabled_workloads = [workload for workload in list_workloads(snapshot) if workload.state != STOPPED]
     down_names = [
         workload.name for workload in enabled_workloads if not workload.is_running and workload.severity is Severity.BAD
@@ -106,7 +106,7 @@ def _predict_failure_effect(snapshot: ClusterSnapshot, node: str) -> tuple[str, 
         is_all = len(lost_names) == len(running_workloads) > 1
         return "everything stops" if is_all else _describe_stopping(lost_names), Severity.WARNING
     if node in snapshot.quorum.alive and not snapshot.quorum.spare_votes:
-        return "no quorum", Severity.WARNING
+        return "too few Pis are left", Severity.WARNING
     successors = list(
         dict.fromkeys(
             workload.successor for workload in running_workloads if workload.floating and workload.floating.holder == node

@@ -17,9 +17,9 @@ from rich.style import Style
 
 from picluster.core.console.glyphs import UNICODE, Glyphs
 from picluster.core.console.palette import CHOSEN, PLAIN, QUIET, STRONG
-from picluster.core.console.recent_history import RecentHistory
+from picluster.core.console.recent_history import Measure, RecentHistory
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 
 Line = list[Segment]
 Piece = tuple[str, Style]
@@ -48,6 +48,8 @@ class Frame:
     """Words that a node must have to be shown."""
     leds: Mapping[str, Sequence[Piece]] = field(default_factory=dict, hash=False)
     """The LEDs of each node's board, a cell each. A node is missing if its LEDs are not known."""
+    order: Measure[ServiceView] | None = None
+    """What the services are sorted by, highest first. Without it, those in trouble come first."""
 
     @property
     def inner_width(self) -> int:

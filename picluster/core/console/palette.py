@@ -17,6 +17,9 @@ GREEN = "#22963f"
 AMBER = "#b7791f"
 RED = "#e03e3e"
 BLUE = "#3b82d6"
+TEAL = "#14938f"
+PURPLE = "#9567d8"
+PINK = "#cf5b9c"
 
 PLAIN = Style.null()
 STRONG = Style(bold=True)
@@ -32,6 +35,10 @@ HOLDER = Style(color=BLUE, bold=True, reverse=True)
 FILLING = Style(color=BLUE)
 CHOSEN = Style(bold=True, reverse=True)
 """The selected node."""
+CPU_GRAPH = Style(color=TEAL)
+MEMORY_GRAPH = Style(color=PURPLE)
+TEMPERATURE_GRAPH = Style(color=PINK)
+"""Graphs have no colour that is also a verdict. Those of the network are blue."""
 
 
 SEVERITIES: Mapping[Severity, Style] = {Severity.INFO: PLAIN, Severity.WARNING: WARNING, Severity.BAD: BAD}

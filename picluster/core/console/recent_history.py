@@ -1,4 +1,4 @@
-"""The dashboard's own history: the last minutes of every node's readings, and the moves of every address. Pure.
+"""The dashboard's own history: the last minutes of the readings of nodes and apps, and the moves of every address. Pure.
 
 It is collected from successive snapshots, so agents neither store nor send it. Time is divided into slices, the same for
 all nodes, and the worst reading of each slice counts. So peaks stay visible, and a graph changes only every few seconds,
@@ -10,11 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from typing import Any, Generic, TypeVar
 
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.console.timelines import Timeline, extend_timeline
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.measures import NS_PER_S
-from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView
+from picluster.core.measures import MEGABYTE, NS_PER_S
+from picluster.core.model.readable_sizes import format_size
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView, ServiceView
 from picluster.core.model.vitals import Vitals
 from picluster.core.texts.amounts import format_bytes_per_second, format_milliseconds
 
@@ -27,12 +30,15 @@ SAME_MOVE_NS = 5 * NS_PER_S
 """How much the time of one move may differ between two snapshots."""
 
 
-@frozen_dataclass
-class Measure:
-    """A value of a node that is drawn as a graph."""
+Subject = TypeVar("Subject", NodeView, ServiceView)
+
+
+@dataclass(frozen=True, eq=False)
+class Measure(Generic[Subject]):
+    """A value of a node, an app or a container that is drawn as a graph."""
 
     title: str
-    read: Callable[[NodeView], float | None]
+    read: Callable[[Subject], float | None]
     words: Callable[[float], str]
     """The function that formats a reading for people."""
     low: float
@@ -50,39 +56,52 @@ def _format_percent(value: float) -> str:
     return f"{value:.0f} %"
 
 
+def _format_megabytes(value: float) -> str:
+    return f"{value:.0f} MB" if value < 1_000 else format_size(value * MEGABYTE)
+
+
 BUSY_LINK_BYTES_PER_S = 1e6
 """The top of the graphs of traffic. picluster's own traffic is a hundredth of it."""
-TEMPERATURE = Measure(
+TEMPERATURE: Measure[NodeView] = Measure(
     "temperature", _make_sensor_reader(lambda vitals: vitals.temperature_c), lambda value: f"{value:.0f} °C", 30, 85
 )
-LOAD = Measure("load", _make_sensor_reader(lambda vitals: vitals.load_percent), _format_percent, 0, 100)
-MEMORY = Measure("memory", _make_sensor_reader(lambda vitals: vitals.memory_percent), _format_percent, 0, 100)
-TRIP = Measure("round trip", lambda node: node.round_trip_ms, format_milliseconds, 0, 5)
-JITTER = Measure("jitter", lambda node: node.jitter_ms, format_milliseconds, 0, 5)
-LOSS_TO = Measure("loss to it", lambda node: node.loss_to_percent, _format_percent, 0, 20)
-LOSS_FROM = Measure("loss from it", lambda node: node.loss_from_percent, _format_percent, 0, 20)
-RECEIVED = Measure(
+LOAD: Measure[NodeView] = Measure("load", _make_sensor_reader(lambda vitals: vitals.load_percent), _format_percent, 0, 100)
+MEMORY: Measure[NodeView] = Measure(
+    "memory", _make_sensor_reader(lambda vitals: vitals.memory_percent), _format_percent, 0, 100
+)
+TRIP: Measure[NodeView] = Measure("ping", lambda node: node.round_trip_ms, format_milliseconds, 0, 5)
+JITTER: Measure[NodeView] = Measure("jitter", lambda node: node.jitter_ms, format_milliseconds, 0, 5)
+LOSS_TO: Measure[NodeView] = Measure("loss to it", lambda node: node.loss_to_percent, _format_percent, 0, 20)
+LOSS_FROM: Measure[NodeView] = Measure("loss from it", lambda node: node.loss_from_percent, _format_percent, 0, 20)
+RECEIVED: Measure[NodeView] = Measure(
     "received",
     _make_sensor_reader(lambda vitals: vitals.received_bytes_per_s),
     format_bytes_per_second,
     0,
     BUSY_LINK_BYTES_PER_S,
 )
-SENT = Measure(
+SENT: Measure[NodeView] = Measure(
     "sent", _make_sensor_reader(lambda vitals: vitals.sent_bytes_per_s), format_bytes_per_second, 0, BUSY_LINK_BYTES_PER_S
 )
-JOBS = Measure("jobs", _make_sensor_reader(lambda vitals: vitals.job_pieces), lambda value: f"{value:.0f}", 0, 4)
+JOBS: Measure[NodeView] = Measure(
+    "jobs", _make_sensor_reader(lambda vitals: vitals.job_pieces), lambda value: f"{value:.0f}", 0, 4
+)
 MEASURES = (JOBS, TEMPERATURE, LOAD, MEMORY, TRIP, JITTER, LOSS_TO, LOSS_FROM, RECEIVED, SENT)
+APP_CPU: Measure[ServiceView] = Measure("CPU", lambda view: view.cpu_percent, _format_percent, 0, 100)
+APP_MEMORY: Measure[ServiceView] = Measure("memory", lambda view: view.memory_mb, _format_megabytes, 0, 20)
+CONTAINER_CPU = replace(APP_CPU)
+CONTAINER_MEMORY = replace(APP_MEMORY)
+"""These are other measures than the apps', since a container may have the name of its app."""
 
-Readings = tuple[float | None, ...]
-"""A node's reading for each of `MEASURES`."""
+Readings = Mapping[Measure[Any], Mapping[str, float]]
+"""The readings of each measure, by the name of their node, app or container."""
 
 
 @frozen_dataclass
 class _Slice:
     number: int
-    worst: Mapping[str, Readings]
-    """The highest readings in this slice of time, by node."""
+    worst: Readings
+    """The highest readings in this slice of time."""
 
 
 @frozen_dataclass
@@ -114,14 +133,10 @@ class RecentHistory:
     def with_snapshot(self, snapshot: ClusterSnapshot, now_ns: int) -> RecentHistory:
         """Return a new history with this snapshot added at `now_ns` of a monotonic clock."""
         slice_number = now_ns // SLICE_NS
-        readings_by_node = {node.name: tuple(measure.read(node) for measure in MEASURES) for node in snapshot.nodes}
+        readings = _take_readings(snapshot)
         older_slices = self.slices
         if older_slices and older_slices[-1].number == slice_number:
-            earlier_readings = older_slices[-1].worst
-            readings_by_node = {
-                name: _merge_peak_readings(readings, earlier_readings.get(name))
-                for name, readings in readings_by_node.items()
-            }
+            readings = _merge_peak_readings(readings, older_slices[-1].worst)
             older_slices = older_slices[:-1]
         slices = tuple(period for period in older_slices if period.number > slice_number - SLICES_KEPT)
         moves = {floating.name: self._merge_last_move(floating, now_ns) for floating in snapshot.addresses}
@@ -135,7 +150,7 @@ class RecentHistory:
             )
             for floating in snapshot.addresses
         }
-        return RecentHistory(now_ns, (*slices, _Slice(slice_number, readings_by_node)), moves, timelines)
+        return RecentHistory(now_ns, (*slices, _Slice(slice_number, readings)), moves, timelines)
 
     def _has_moved(self, floating: FloatingView, now_ns: int) -> bool:
         """Tell whether the address's last move is not stored yet."""
@@ -160,50 +175,66 @@ class RecentHistory:
         earlier_moves = stored_moves[:-1] if floating.last_move is not None else stored_moves
         return tuple(replace(move.view, ago_s=(self.at_ns - move.at_ns) / NS_PER_S) for move in reversed(earlier_moves))
 
-    def compute_series(self, node: str, measure: Measure, parts: int) -> tuple[float | None, ...]:
-        """Return a node's graph of the last minutes as `parts` points, oldest first: each the highest reading, or None."""
-        return _compute_series(self, node, measure, parts)
+    @property
+    def slice_count(self) -> int:
+        """How many slices the graphs span. They fill their width from the start, and are squeezed up to five minutes."""
+        return self.slices[-1].number - self.slices[0].number + 1 if self.slices else 1
 
-    def find_node_peak(self, node: str, measure: Measure) -> float | None:
-        """Return the node's highest reading in the whole history, or None if it has none."""
-        index = MEASURES.index(measure)
-        readings = (period.worst[node][index] for period in self.slices if node in period.worst)
-        return max((reading for reading in readings if reading is not None), default=None)
+    def compute_series(self, name: str, measure: Measure[Any], parts: int) -> tuple[float | None, ...]:
+        """Return a graph of the whole history as `parts` points, oldest first: each the highest reading, or None."""
+        return _compute_series(self, name, measure, parts)
 
-    def find_cluster_peak(self, measure: Measure) -> float:
-        """Return the highest reading of all nodes, so that their graphs can have the same scale."""
-        return _find_cluster_peak(self, measure)
+    def find_peak(self, name: str, measure: Measure[Any]) -> float | None:
+        """Return the highest reading of this node, app or container in the whole history, or None if it has none."""
+        return _find_peaks(self, measure).get(name)
+
+    def find_cluster_peak(self, measure: Measure[Any]) -> float:
+        """Return the highest of all readings of a measure, so that its graphs can have the same scale."""
+        return max(_find_peaks(self, measure).values(), default=measure.low)
+
+
+def _take_readings(snapshot: ClusterSnapshot) -> Readings:
+    apps = {row.name: row.service for row in list_workloads(snapshot) if row.service}
+    groups: tuple[tuple[tuple[Measure[Any], ...], Mapping[str, object]], ...] = (
+        (MEASURES, {node.name: node for node in snapshot.nodes}),
+        ((APP_CPU, APP_MEMORY), apps),
+        ((CONTAINER_CPU, CONTAINER_MEMORY), {view.name: view for view in snapshot.services}),
+    )
+    return {
+        measure: {name: value for name, subject in subjects.items() if (value := measure.read(subject)) is not None}
+        for measures, subjects in groups
+        for measure in measures
+    }
 
 
 @lru_cache(maxsize=1024)
-def _compute_series(past: RecentHistory, node: str, measure: Measure, parts: int) -> tuple[float | None, ...]:
-    """Return a node's highest reading, or None, in each of `parts` periods of the history, oldest first.
+def _compute_series(past: RecentHistory, name: str, measure: Measure[Any], parts: int) -> tuple[float | None, ...]:
+    """Slices are grouped on a fixed grid, so that a full graph moves only when a group is over.
 
     The result is cached, since the screen is drawn eight times a second, but the history grows once.
     """
-    index = MEASURES.index(measure)
-    slices_per_part = -(-SLICES_KEPT // parts)
-    last_part = past.at_ns // SLICE_NS // slices_per_part
-    peaks: list[float | None] = [None] * parts
+    slices_per_group = -(-past.slice_count // parts)
+    peaks: list[float | None] = [None] * -(-past.slice_count // slices_per_group)
+    last_group = past.at_ns // SLICE_NS // slices_per_group
     for period in past.slices:
-        part = parts - 1 - (last_part - period.number // slices_per_part)
-        reading = period.worst.get(node, ())[index : index + 1]
-        if part >= 0 and reading and reading[0] is not None:
-            peaks[part] = max(reading[0], peaks[part] or 0.0)
-    return tuple(peaks)
+        group = max(0, len(peaks) - 1 - (last_group - period.number // slices_per_group))
+        if (reading := period.worst[measure].get(name)) is not None:
+            peaks[group] = max(reading, peaks[group] or 0.0)
+    return tuple(peaks[part * len(peaks) // parts] for part in range(parts))
 
 
 @lru_cache(maxsize=64)
-def _find_cluster_peak(past: RecentHistory, measure: Measure) -> float:
-    """Return the highest reading of any node in the history, or the bottom of the graph if there is none."""
-    index = MEASURES.index(measure)
-    readings = (readings[index] for period in past.slices for readings in period.worst.values())
-    return max((reading for reading in readings if reading is not None), default=measure.low)
+def _find_peaks(past: RecentHistory, measure: Measure[Any]) -> Mapping[str, float]:
+    return _keep_highest(*(period.worst[measure] for period in past.slices))
 
 
-def _merge_peak_readings(now: Readings, before: Readings | None) -> Readings:
-    """Return the higher of the two readings for each measure, ignoring missing ones."""
-    if before is None:
-        return now
-    pairs = zip(now, before, strict=True)
-    return tuple(max((reading for reading in pair if reading is not None), default=None) for pair in pairs)
+def _merge_peak_readings(now: Readings, before: Readings) -> Readings:
+    return {measure: _keep_highest(readings, before[measure]) for measure, readings in now.items()}
+
+
+def _keep_highest(*all_readings: Mapping[str, float]) -> dict[str, float]:
+    peaks: dict[str, float] = {}
+    for readings in all_readings:
+        for name, value in readings.items():
+            peaks[name] = max(value, peaks.get(name, value))
+    return peaks

@@ -9,14 +9,14 @@ from picluster.core.model.snapshot import FloatingView, MoveView
 from picluster.core.texts.amounts import format_milliseconds
 
 _CAUSES = {
-    Cause.FIRST.value: "no previous holder is known",
+    Cause.FIRST.value: "no other Pi is known to have had it",
     Cause.SILENCE.value: "{previous} fell silent",
     Cause.STOPPED.value: "{previous} was stopped",
     Cause.STANDBY.value: "{previous} was put on standby",
     Cause.UNFIT.value: "{previous} could no longer hold it",
     Cause.MOVED.value: "a move was requested",
     Cause.FAILBACK.value: "the preferred node {holder} is back",
-    Cause.EXPIRED.value: "the lease held by {previous} expired",
+    Cause.EXPIRED.value: "{previous} lost contact with the others",
 }
 
 HANDOVER_CAUSES = (Cause.MOVED.value, Cause.STANDBY.value, Cause.FAILBACK.value, Cause.STOPPED.value)
@@ -31,7 +31,7 @@ def describe_move(floating: FloatingView) -> str:
     nobody holds it."""
     move = floating.last_move
     if move is None:
-        return f"{floating.name}: no holder"
+        return f"{floating.name}: on no Pi"
     after = ""
     if move.previous and (gap_ms := measure_move_ms(move)):
         is_short = gap_ms < LONG_OUTAGE_MS
@@ -43,9 +43,7 @@ def describe_cause(move: MoveView) -> str:
     """Say why the address moved. A cause that this version does not know is shown as received."""
     template = _CAUSES.get(move.cause)
     return (
-        move.cause
-        if template is None
-        else template.format(previous=move.previous or "the previous holder", holder=move.holder)
+        move.cause if template is None else template.format(previous=move.previous or "the previous Pi", holder=move.holder)
     )
 
 

@@ -1,35 +1,19 @@
-"""The panel of floating addresses: holder, since when, what is left of the lease, and the last move.
-
-The bar of the lease empties, and every renewal fills it. The number beside it is the lease's full length, since the
-remaining time changes too fast to read.
-"""
+"""The panel of floating addresses: holder, since when, and the last moves."""
 
 from __future__ import annotations
 
 from rich.cells import cell_len
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
-from picluster.core.console.palette import ALARM, BAD, FILLING, HOLDER, PLAIN, QUIET, STRONG, WARNING
+from picluster.core.console.palette import ALARM, BAD, HOLDER, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView
-from picluster.core.texts.amounts import format_duration, format_milliseconds
+from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.moves import describe_cause, format_outage, measure_move_ms
 
-BAR_CELLS = 8
-LEASE_CELLS = BAR_CELLS + 8
 HELD_CELLS = 13
 MAX_EARLIER_MOVES = 3
 """How many moves before the last one are shown."""
-NOBODY = "no holder"
-
-
-def draw_bar(share: float, frame: Frame, cells: int = BAR_CELLS) -> tuple[Piece, Piece]:
-    """Return the filled and the empty part of a bar that is `cells` wide and shows a share from 0 to 1."""
-    steps = frame.glyphs.bar
-    steps_per_cell = len(steps) - 1
-    filled_steps = round(max(0.0, min(1.0, share)) * cells * steps_per_cell)
-    full_cells, remainder = divmod(filled_steps, steps_per_cell)
-    filled_text = steps[-1] * full_cells + (steps[remainder] if remainder else "")
-    return (filled_text, FILLING), (steps[0] * (cells - cell_len(filled_text)), QUIET)
+NOBODY = "on no Pi"
 
 
 def format_move(move: MoveView, frame: Frame) -> list[Piece]:
@@ -50,7 +34,7 @@ def format_move(move: MoveView, frame: Frame) -> list[Piece]:
 
 
 def _draw_holder_line(floating: FloatingView, widths: tuple[int, int, int], frame: Frame) -> Line:
-    """Return an address's main line: its name, IP address and holder, and if they fit, the time held and the lease's bar.
+    """Return an address's main line: its name, IP address and holder, and if it fits, the time held.
 
     Without a holder, an alarm follows the IP address.
     """
@@ -68,11 +52,6 @@ def _draw_holder_line(floating: FloatingView, widths: tuple[int, int, int], fram
     used_width = name_width + address_width + holder_width + 8
     if used_width + HELD_CELLS <= frame.inner_width and floating.held_for_s is not None:
         pieces.append((frame.fit(f"for {format_duration(floating.held_for_s)}", HELD_CELLS - 2) + "  ", PLAIN))
-        used_width += HELD_CELLS
-    if floating.lease_ms > 0 and used_width + LEASE_CELLS <= frame.inner_width:
-        pieces.append(("lease ", QUIET) if used_width + LEASE_CELLS + 6 <= frame.inner_width else ("", PLAIN))
-        pieces += draw_bar(floating.lease_left_ms / floating.lease_ms, frame)
-        pieces.append((frame.fit(format_milliseconds(floating.lease_ms), LEASE_CELLS - BAR_CELLS, "right"), QUIET))
     return frame.draw_row(*pieces)
 
 
@@ -94,7 +73,7 @@ def _draw_last_move_line(floating: FloatingView, indent: int, frame: Frame) -> L
     pieces: list[Piece] = [(" " * indent, PLAIN)]
     if floating.last_move is None:
         candidates = ", ".join(floating.candidates) or "no node"
-        pieces.append((f"{candidates} may hold it", QUIET))
+        pieces.append((f"{candidates} may serve it", QUIET))
         return frame.draw_row(*pieces)
     if floating.holder is None:
         pieces.append(("last: ", BAD))
@@ -131,7 +110,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 def _draw_hidden_count(hidden_addresses: tuple[FloatingView, ...], frame: Frame) -> Line:
     """Return the line that counts the addresses that did not fit, and how many of them nobody holds."""
     unheld_count = sum(floating.holder is None for floating in hidden_addresses)
-    text = f"{len(hidden_addresses)} more, " + (f"{unheld_count} without a holder" if unheld_count else "all held")
+    text = f"{len(hidden_addresses)} more, " + (f"{unheld_count} on no Pi" if unheld_count else "all up")
     return frame.draw_row((text, WARNING if unheld_count else QUIET))
 
 

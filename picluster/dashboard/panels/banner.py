@@ -10,7 +10,7 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.headlines import list_headlines
 
 ROWS = 5
-LETTERS = "a25755 d65556 e74647 f74644 i72227 k55655 o75557 r65655 s34216 t72222 u55557 v55552"
+LETTERS = "a25755 c34443 d65556 e74647 f74644 h55755 i72227 k55655 o75557 r65655 s34216 t72222 u55557 v55552"
 FONT = {word[0]: [f"{int(row, 8):03b}" for row in word[1:]] for word in LETTERS.split()} | {
     "w": ["10001", "10001", "10101", "10101", "01010"],
     "m": ["10001", "11011", "10101", "10001", "10001"],

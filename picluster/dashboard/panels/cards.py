@@ -16,25 +16,23 @@ from picluster.core.console.canvas import Frame, Line, Panel, Piece, measure_tex
 from picluster.core.console.palette import BAD, CHOSEN, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
 from picluster.core.console.recent_history import JOBS, LOAD, MEMORY, TEMPERATURE, TRIP, Measure
 from picluster.core.model.events import Severity
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.dashboard.panels import nodes
 from picluster.dashboard.panels.columns import VERDICT_STYLES, choose_card_writes_style, describe_role
+from picluster.dashboard.panels.graphs import LABEL_CELLS, LEAST_GRAPH_CELLS, describe_time_span, draw_labelled_graph
 from picluster.dashboard.panels.node_rows import NodeRow
-from picluster.dashboard.panels.sparkline import draw_chart
-from picluster.lights.lamp_glyphs import word_style
+from picluster.dashboard.wording import name_service, name_services_in
+from picluster.lights.lamp_glyphs import name_state, word_style
 
 Row = list[Piece]
 MIN_CARD_WIDTH = 25
 MOST_CARDS = 12
-GRAPH_HEIGHTS = (0, 1, 2, 3)
+GRAPH_HEIGHTS = (0, 1, 2, 3, 4, 5, 6)
 """The possible heights of a card's graphs, in lines. With 0 there are no graphs, and the readings share one line."""
 GRAPHED = (TEMPERATURE, LOAD, MEMORY, TRIP)
-TITLES = {TEMPERATURE: "temp", MEMORY: "memory", TRIP: "trip"}
-LABEL_CELLS = 15
-GRAPH_SLICE_COUNTS = (60, 30, 20, 15, 12, 10)
-"""The numbers of equal parts into which the five minutes of a graph can be divided."""
+TITLES = {TEMPERATURE: "temp"}
 BORDERS = {NodeState.SILENT: BAD, NodeState.NO_QUORUM: BAD, NodeState.DEGRADED: WARNING, NodeState.STANDBY: WARNING}
 
 
@@ -59,9 +57,9 @@ def _draw_workloads(entry: NodeRow, all_workloads: Sequence[Workload], width: in
         last_heard = "not heard yet" if node.heard_s is None else f"last heard {format_duration(node.heard_s)} ago"
         return [[(last_heard, word_style(node.state))]]
     pieces = [
-        (workload.name, NAME if workload.nodes[0] == node.name else PLAIN)
+        (name_service(workload.name), NAME if workload.nodes[0] == node.name else PLAIN)
         if workload.is_running
-        else (workload.name, SEVERITIES[workload.severity])
+        else (name_service(workload.name), SEVERITIES[workload.severity])
         for workload in all_workloads
         if node.name in workload.nodes
     ]
@@ -77,17 +75,19 @@ def _draw_if_it_dies(fate: tuple[str, Severity] | None, frame: Frame, width: int
     if fate is None:
         return []
     text, severity = fate
-    return _wrap_pieces([("if it dies:", QUIET), *((part, STATES[severity]) for part in frame.wrap(text, width))], width, 1)
+    return _wrap_pieces(
+        [("if it dies:", QUIET), *((part, STATES[severity]) for part in frame.wrap(name_services_in(text), width))], width, 1
+    )
 
 
-def _format_reading(entry: NodeRow, measure: Measure) -> Piece | None:
+def _format_reading(entry: NodeRow, measure: Measure[NodeView]) -> Piece | None:
     """Return the node's present value of a measure, coloured by its verdict, or None if the node has none."""
     value = measure.read(entry.node)
     return None if value is None else (measure.words(value), VERDICT_STYLES.get(entry.verdict_on(measure.title), PLAIN))
 
 
 def _draw_readings(entry: NodeRow, frame: Frame, width: int, graph_height: int) -> Iterator[Row]:
-    """Yield a card's rows with temperature, load, memory and round trip, as far as the node reports them.
+    """Yield a card's rows with temperature, load, memory and ping, as far as the node reports them.
 
     Each gets a graph of `graph_height` lines. If that is 0, all share one row without graphs. `width` is the number of cells
     inside the card.
@@ -100,17 +100,11 @@ def _draw_readings(entry: NodeRow, frame: Frame, width: int, graph_height: int) 
         ]
         yield from _wrap_pieces(pieces, width, 2)[:1]
         return
-    graph_width = width - LABEL_CELLS
-    slice_count = min(
-        GRAPH_SLICE_COUNTS, key=lambda slice_count: graph_width % slice_count if slice_count <= graph_width else graph_width
-    )
-    stretch = graph_width // slice_count
-    for measure, (text, style) in readings.items():
-        rows = draw_chart(entry.node.name, measure, frame, slice_count, graph_height)
-        label = [(frame.fit(TITLES.get(measure, measure.title), 7), QUIET), (frame.fit(text, 7, "right") + " ", style)]
-        for number, row in enumerate(rows, 1):
-            graph = frame.fit("".join(cell * stretch for cell in row), graph_width, "right")
-            yield [*(label if number == len(rows) else [(" " * LABEL_CELLS, PLAIN)]), (graph, QUIET)]
+    if readings:
+        yield [(frame.fit(describe_time_span(frame), width, "right"), QUIET)]
+    for measure, value in readings.items():
+        title = TITLES.get(measure, measure.title)
+        yield from draw_labelled_graph(entry.node.name, measure, title, value, frame, (width, graph_height))
 
 
 def _draw_sd_card_writes(entry: NodeRow) -> list[Row]:
@@ -122,7 +116,7 @@ def _draw_sd_card_writes(entry: NodeRow) -> list[Row]:
 def _draw_details(entry: NodeRow, width: int) -> list[Row]:
     node = entry.node
     uptime = "" if node.uptime_s is None else f"up {format_duration(node.uptime_s)}"
-    details = (describe_role(node), node.endpoint.rpartition(":")[0], uptime, node.version)
+    details = (node.endpoint.rpartition(":")[0], "" if node.voter else describe_role(node), uptime, node.version)
     return _wrap_pieces([(detail, QUIET) for detail in details if detail], width, 2)[:1]
 
 
@@ -146,7 +140,7 @@ def _draw_border(entry: NodeRow, body: Sequence[Row], frame: Frame, width: int) 
     border: Style = BORDERS.get(node.state, QUIET)
     leds = entry.draw_leds(frame)
     leds_width = len(leds) - 1
-    state = node.state.value
+    state = name_state(node.state)
     name = frame.fit(node.name, width - len(state) - leds_width - 9).rstrip()
     top = [(f"{top_left} ", border), *leds, (name, CHOSEN if node.name == frame.chosen else STRONG)]
     top += [
@@ -180,13 +174,13 @@ def _draw_cards(snapshot: ClusterSnapshot, frame: Frame, graph_height: int) -> l
         width = frame.inner_width // cards_per_row
         group = entries[first : first + cards_per_row]
         inner_width = width - 4
-        if inner_width < LABEL_CELLS + GRAPH_SLICE_COUNTS[-1]:
+        if inner_width < LABEL_CELLS + LEAST_GRAPH_CELLS:
             graph_height = 0
         card_sections: list[tuple[list[Row], ...]] = [
             (
                 _draw_workloads(entry, all_workloads, inner_width),
                 _draw_if_it_dies(fates_by_node.get(entry.node.name), frame, inner_width),
-                ([[]] if graph_height else []) + list(_draw_readings(entry, frame, inner_width, graph_height)),
+                list(_draw_readings(entry, frame, inner_width, graph_height)),
                 _draw_sd_card_writes(entry),
                 _draw_details(entry, inner_width) if graph_height else [],
             )
@@ -208,18 +202,21 @@ def _draw_cards(snapshot: ClusterSnapshot, frame: Frame, graph_height: int) -> l
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     """Return the nodes as the largest cards that fit into `height` lines, or as a table if none do."""
-    fitting = (
-        lines
-        for graph_height in reversed(GRAPH_HEIGHTS)
-        if 0 < len(lines := _draw_cards(snapshot, frame, graph_height)) <= height
-    )
-    return next(fitting, None) or nodes.PANEL.draw(snapshot, frame, height)
+    sizes = zip(GRAPH_HEIGHTS, _measure_cards(snapshot, frame), strict=True)
+    fitting = [graph_height for graph_height, lines in sizes if 0 < lines <= height]
+    return _draw_cards(snapshot, frame, fitting[-1]) if fitting else nodes.PANEL.draw(snapshot, frame, height)
+
+
+def _measure_cards(snapshot: ClusterSnapshot, frame: Frame) -> list[int]:
+    """Return the lines that the cards take with each of `GRAPH_HEIGHTS`. Taller graphs add the same number each."""
+    without, lowest, second = (len(_draw_cards(snapshot, frame, graph_height)) for graph_height in GRAPH_HEIGHTS[:3])
+    return [without, *(lowest + (second - lowest) * (graph_height - 1) for graph_height in GRAPH_HEIGHTS[1:])]
 
 
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
     """Return the panel's useful heights in lines, from a compact list of nodes up to cards with the tallest graphs."""
     table_heights = nodes.PANEL.heights(snapshot, frame)
-    card_heights = [len(_draw_cards(snapshot, frame, graph_height)) for graph_height in GRAPH_HEIGHTS]
+    card_heights = _measure_cards(snapshot, frame)
     if not card_heights[0]:
         return table_heights
     least, compact, rows = (

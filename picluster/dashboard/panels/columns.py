@@ -16,9 +16,9 @@ from picluster.core.model.snapshot import NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.vitals import Verdict
 from picluster.core.vitals.card_wear import describe_writes, is_heavy
+from picluster.dashboard.panels.graphs import describe_scale, draw_sparkline
 from picluster.dashboard.panels.links import draw_link_symbols
 from picluster.dashboard.panels.node_rows import NodeRow
-from picluster.dashboard.panels.sparkline import draw_sparkline
 
 GRAPH_WIDTHS = (20, 15, 12, 10)
 """The widths of a graph: numbers of equal parts of five minutes."""
@@ -43,6 +43,10 @@ class Column:
         longest = max(measure_text_width(self.text(entry.node)) for entry in entries)
         return min(max(len(self.title), longest), max(len(self.title), frame.inner_width // 4)) if longest else 0
 
+    def describe(self, _frame: Frame) -> str:
+        """Return the column's heading."""
+        return self.title
+
     def draw_cell(self, entry: NodeRow, width: int, frame: Frame) -> Iterable[Piece]:
         yield frame.fit(self.text(entry.node), width, self.align), self.style(entry)
 
@@ -51,8 +55,11 @@ class Column:
 class GraphColumn(Column):
     """A graph of a reading over the last minutes, beside the column with its value."""
 
-    measure: Measure = TRIP
+    measure: Measure[NodeView] = TRIP
     gap: int = 1
+
+    def describe(self, frame: Frame) -> str:
+        return describe_scale("", self.measure, frame)
 
     def measure_width(self, entries: Sequence[NodeRow], frame: Frame) -> int:
         """Return the smallest width of a graph, or 0 if there are no readings to draw."""
@@ -60,7 +67,7 @@ class GraphColumn(Column):
         return GRAPH_WIDTHS[-1] if has_readings else 0
 
     def draw_cell(self, entry: NodeRow, width: int, frame: Frame) -> Iterable[Piece]:
-        yield draw_sparkline(entry.node.name, self.measure, frame, width), QUIET
+        yield draw_sparkline(entry.node.name, self.measure, frame, width)
 
 
 @dataclass(frozen=True)
@@ -78,9 +85,9 @@ class LinksColumn(Column):
 
 
 def describe_role(node: NodeView) -> str:
-    """Return the node's role in a word, such as `witness`. An ordinary member that votes is a `voter`."""
+    """Return the node's role in a word, such as `witness`. For an ordinary member it says whether it votes."""
     if node.role is Role.MEMBER:
-        return "voter" if node.voter else "member"
+        return "votes" if node.voter else "no vote"
     return str(node.role.value)
 
 
@@ -114,7 +121,7 @@ def _get_name_style(_entry: NodeRow) -> Style:
     return NAME
 
 
-def _build_measure_column(title: str, rank: int, measure: Measure, reading: str = "") -> Column:
+def _build_measure_column(title: str, rank: int, measure: Measure[NodeView], reading: str = "") -> Column:
     """Return a column with each node's present value of a measure, coloured by the verdict on the sensor `reading`.
 
     Where not all columns fit, those with a lower `rank` get room first.
@@ -128,7 +135,7 @@ def _build_measure_column(title: str, rank: int, measure: Measure, reading: str 
 
 
 COLUMNS = (
-    Column("holds", 0, lambda node: ", ".join(node.holds), "left", _get_name_style),
+    Column("serves", 0, lambda node: ", ".join(node.holds), "left", _get_name_style),
     LinksColumn("links", 3, _get_empty_text, "left"),
     _build_measure_column("jobs", 1, JOBS),
     _build_measure_column("temp", 1, TEMPERATURE, "temperature"),
@@ -137,7 +144,7 @@ COLUMNS = (
     GraphColumn("", 7, _get_empty_text, measure=LOAD),
     _build_measure_column("memory", 10, MEMORY, "memory"),
     Column("card", 6, lambda node: describe_writes(node.card_mb_a_day), "right", choose_card_writes_style),
-    _build_measure_column("trip", 2, TRIP),
+    _build_measure_column("ping", 2, TRIP),
     _build_measure_column("jitter", 8, JITTER),
     GraphColumn("", 9, _get_empty_text, measure=JITTER),
     Column("loss", 6, _format_loss, "right", _choose_loss_style),
@@ -146,5 +153,5 @@ COLUMNS = (
         "up for", 12, lambda node: "" if node.uptime_s is None else format_duration(node.uptime_s), "right", _get_quiet_style
     ),
     Column("version", 13, lambda node: node.version, "left", _get_quiet_style),
-    Column("endpoint", 14, lambda node: node.endpoint, "left", _get_quiet_style),
+    Column("IP address", 14, lambda node: node.endpoint, "left", _get_quiet_style),
 )

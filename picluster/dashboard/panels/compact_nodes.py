@@ -14,10 +14,10 @@ from picluster.core.console.palette import QUIET
 from picluster.core.model.snapshot import NodeState
 from picluster.dashboard.panels.node_rows import NodeRow, measure_leds_width
 from picluster.dashboard.summary_sentence import describe_state_counts
-from picluster.lights.lamp_glyphs import word_style
+from picluster.lights.lamp_glyphs import name_state, word_style
 
 GAP = 2
-STATE_CELLS = max(len(state.value) for state in NodeState)
+STATE_CELLS = max(len(name_state(state)) for state in NodeState)
 NAME_CELLS_AT_MOST = 12
 
 
@@ -66,7 +66,7 @@ def _draw_line(entries: Sequence[NodeRow], name_width: int, frame: Frame) -> Lin
     pieces: list[Piece] = []
     for entry in entries:
         node = entry.node
-        state_text = frame.fit(node.state.value, STATE_CELLS + GAP)
+        state_text = frame.fit(name_state(node.state), STATE_CELLS + GAP)
         pieces += [
             *entry.draw_leds(frame, measure_leds_width(frame)),
             *frame.draw_node_name(node.name, name_width),

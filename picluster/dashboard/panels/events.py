@@ -13,6 +13,7 @@ from picluster.core.console.palette import PLAIN, QUIET, SEVERITIES, WARNING
 from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, Health, NodeState
+from picluster.dashboard.wording import name_services_in
 
 FRESH_S = 60.0
 UNHEALTHY_STATES = frozenset({NodeState.SILENT, NodeState.NO_QUORUM, NodeState.DEGRADED})
@@ -72,7 +73,7 @@ def _draw_event(event: EventView, frame: Frame, most_lines: int = LINES_AT_MOST,
     glyphs = frame.glyphs
     mark = {Severity.INFO: glyphs.dot, Severity.WARNING: glyphs.attention, Severity.BAD: glyphs.bad}[event.severity]
     indent = cell_len(event.clock) + 4
-    texts = frame.wrap(event.text, max(8, frame.inner_width - indent))
+    texts = frame.wrap(name_services_in(event.text), max(8, frame.inner_width - indent))
     if len(texts) > most_lines:
         rest = " ".join(texts[most_lines - 1 :])
         texts = [*texts[: most_lines - 1], frame.fit(rest, max(8, frame.inner_width - indent))]

@@ -27,22 +27,23 @@ class Key:
 TERM_CELLS = 13
 PERMANENT_KEYS = (Key("?", "help"), Key("q", "quit"))
 NAVIGATION_KEYS = (
-    Key("up/down", "choose", "select a service or a node"),
-    Key("Enter", "details", "show its details; Esc goes back"),
-    Key("Tab", "nodes", "all readings, the quorum, and the links between the nodes"),
+    Key("↑↓ Enter", "details", "select a service or a node, and show its details; Esc goes back"),
+    Key("C M", "sort", "sort the services by CPU or by memory; again: as before"),
+    Key("Tab", "nodes", "all readings, the majority, and the links between the nodes"),
     Key("!", "problems", "all problems and notices"),
     Key("/", "filter", "filter by name, state or role"),
 )
 COLUMN_MEANINGS = (
-    ("successor", "the node that takes over the service if its current node fails"),
-    ("copy", "the age of the successor's replica"),
+    ("CPU", "100 % is one core"),
+    ("restarts", "how often it was restarted, and how it last ended"),
+    ("failover", "the node that takes over the service if its current node fails"),
+    ("copy", "the age of its data on that node"),
     ("volume", "how full its fullest volume is"),
     ("backup", "the age of its last backup"),
     ("links", "whether it receives from each node; Tab explains the symbols"),
-    ("trip", "the round trip between it and this dashboard"),
+    ("ping", "the round trip between it and this dashboard"),
     ("jitter", "how much its heartbeat timing varies"),
     ("loss", "packet loss to and from it, on its worst link"),
-    ("lease", "the remaining time as a bar, and the full length"),
 )
 
 

@@ -7,8 +7,7 @@ from collections.abc import Iterator
 from picluster.core.conditions.link_faults import NOT_SENDING_STATES, PathState, judge_paths
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG
-from picluster.core.console.recent_history import MEASURES, SLICE_NS, SLICES_KEPT, Measure
-from picluster.core.measures import NS_PER_S
+from picluster.core.console.recent_history import MEASURES
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.vitals import Verdict, judge
@@ -16,13 +15,15 @@ from picluster.core.vitals.card_wear import describe_writes
 from picluster.core.vitals.verdicts import ESSENTIAL
 from picluster.dashboard.panels import events
 from picluster.dashboard.panels.columns import VERDICT_STYLES
+from picluster.dashboard.panels.graphs import LEAST_GRAPH_CELLS, describe_time_span, draw_graph
 from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows
-from picluster.dashboard.panels.sparkline import draw_sparkline
-from picluster.lights.lamp_glyphs import draw_state_lamp, word_style
+from picluster.lights.lamp_glyphs import draw_state_lamp, name_state, word_style
 
 TERM_CELLS = 14
 VALUE_CELLS = 8
-PEAK_CELLS = 18
+MAX_GRAPH_HEIGHT = 4
+LINES_FOR_OTHERS = 9
+"""The lines that the graphs leave to the events, and to the gaps between the sections."""
 
 
 def draw_node_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -31,13 +32,10 @@ def draw_node_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list
     if node is None:
         return [frame.draw_row(("no node is selected: select one with the arrow keys", QUIET))][:height]
     entry = build_node_rows(snapshot)[snapshot.nodes.index(node)]
-    sections = (
-        _draw_summary(entry, frame),
-        _draw_bad_readings(entry, frame),
-        _draw_graphs(node, frame),
-        _draw_links(snapshot, node, frame),
-    )
-    lines = [line for section in map(list, sections) if section for line in (*section, frame.draw_blank_row())][:-1]
+    facts = [list(_draw_summary(entry, frame)), list(_draw_bad_readings(entry, frame))]
+    links = list(_draw_links(snapshot, node, frame))
+    graphs = list(_draw_graphs(node, frame, height - sum(map(len, (*facts, links))) - LINES_FOR_OTHERS))
+    lines = [line for section in (*facts, graphs, links) if section for line in (*section, frame.draw_blank_row())][:-1]
     events_height = height - len(lines) - 1
     if events_height < 3:
         return [line for line in lines if any(text.strip() for text, _, _ in line)][:height]
@@ -50,17 +48,16 @@ def _draw_summary(entry: NodeRow, frame: Frame) -> Iterator[Line]:
     yield frame.draw_heading(node.name)
     is_away = node.state in NOT_SENDING_STATES
     last_heard = f"last heard {format_duration(node.heard_s)} ago" if is_away and node.heard_s is not None else ""
-    holds = f"holds {', '.join(node.holds)}" if node.holds else ""
-    indent = len(node.state.value) + 4
+    holds = f"serves {', '.join(node.holds)}" if node.holds else ""
+    indent = len(name_state(node.state)) + 4
     first, *rest = frame.wrap("; ".join(filter(None, (holds, node.note, last_heard))), max(8, frame.inner_width - indent))
-    yield frame.draw_row((f"{glyph} ", light), (node.state.value, word_style(node.state)), (f"  {first}", PLAIN))
+    yield frame.draw_row((f"{glyph} ", light), (name_state(node.state), word_style(node.state)), (f"  {first}", PLAIN))
     yield from (frame.draw_row((" " * indent + text, PLAIN)) for text in rest)
     vote = "votes" if node.voter else "does not vote"
     facts = (
         f"{node.role.value}, {vote}",
         f"at {node.endpoint}" if node.endpoint else "",
         f"version {node.version}" if node.version else "",
-        f"epoch {node.epoch}" if node.epoch is not None else "",
         f"agent up for {format_duration(node.uptime_s)}" if node.uptime_s is not None else "",
         f"card writes {describe_writes(node.card_mb_a_day)}" if node.card_mb_a_day is not None else "",
     )
@@ -85,28 +82,24 @@ def _draw_bad_readings(entry: NodeRow, frame: Frame) -> Iterator[Line]:
         yield from (frame.draw_row((f"  {text}", QUIET)) for text in explanation)
 
 
-def _draw_graphs(node: NodeView, frame: Frame) -> Iterator[Line]:
-    """Yield a title and a line with a graph for each measure that the node has reported in the last minutes."""
-    peaks = {measure: peak for measure in MEASURES if (peak := frame.past.find_node_peak(node.name, measure)) is not None}
-    if not peaks:
+def _draw_graphs(node: NodeView, frame: Frame, room: int) -> Iterator[Line]:
+    """Yield a title and a graph for each measure that the node has reported, as tall as `room` lines allow."""
+    measures = [measure for measure in MEASURES if frame.past.find_peak(node.name, measure) is not None]
+    if not measures or frame.inner_width < TERM_CELLS + VALUE_CELLS + 2 + LEAST_GRAPH_CELLS:
         return
-    minutes = SLICES_KEPT * SLICE_NS // NS_PER_S // 60
-    yield frame.draw_heading(f"the last {minutes} minutes")
-    room = frame.inner_width - TERM_CELLS - VALUE_CELLS - PEAK_CELLS - 4
-    graph_width = next((graph_width for graph_width in (60, 30, 20, 15, 12, 10) if graph_width <= room), 0)
-    for measure, peak in peaks.items():
-        yield _draw_graph_line(node, measure, peak, graph_width, frame)
-
-
-def _draw_graph_line(node: NodeView, measure: Measure, peak: float, graph_width: int, frame: Frame) -> Line:
-    present_value = measure.read(node)
-    value_text = "" if present_value is None else measure.words(present_value)
-    return frame.draw_row(
-        (frame.fit(measure.title, TERM_CELLS), STRONG),
-        (frame.fit(value_text, VALUE_CELLS, "right") + "  ", PLAIN),
-        (draw_sparkline(node.name, measure, frame, graph_width) if graph_width else "", QUIET),
-        (f"  at most {measure.words(peak)}", QUIET),
-    )
+    yield frame.draw_heading(describe_time_span(frame))
+    height = max(1, min(MAX_GRAPH_HEIGHT, (room - 1) // len(measures)))
+    for measure in measures:
+        value = measure.read(node)
+        label = [
+            (frame.fit(measure.title, TERM_CELLS), STRONG),
+            (frame.fit("" if value is None else measure.words(value), VALUE_CELLS, "right") + "  ", PLAIN),
+        ]
+        *upper_rows, last_row = draw_graph(
+            node.name, measure, frame, frame.inner_width - TERM_CELLS - VALUE_CELLS - 2, height
+        )
+        yield from (frame.draw_row((" " * (TERM_CELLS + VALUE_CELLS + 2), PLAIN), *row) for row in upper_rows)
+        yield frame.draw_row(*label, *last_row)
 
 
 def _draw_links(snapshot: ClusterSnapshot, node: NodeView, frame: Frame) -> Iterator[Line]:

@@ -23,7 +23,7 @@ from picluster.core.texts.amounts import format_duration
 from picluster.dashboard.panels.columns import COLUMNS, GRAPH_WIDTHS, VERDICT_STYLES, Column, GraphColumn, describe_role
 from picluster.dashboard.panels.compact_nodes import STATE_CELLS, count_compact_rows, draw_compact_nodes
 from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows, measure_leds_width
-from picluster.lights.lamp_glyphs import word_style
+from picluster.lights.lamp_glyphs import name_state, word_style
 
 GAP = 2
 REMARK_CELLS = 20
@@ -99,7 +99,7 @@ def _draw_header(table: _Table, frame: Frame) -> Line:
     title = _format_title(frame)
     labels = " " * max(1, measure_leds_width(frame) + 1 + table.name + GAP + STATE_CELLS - len(title))
     for column, width in table.columns:
-        labels += " " * column.gap + frame.fit(column.title, width, column.align)
+        labels += " " * column.gap + frame.fit(column.describe(frame), width, column.align)
     return frame.draw_heading(title, labels)
 
 
@@ -110,7 +110,7 @@ def _draw_row(entry: NodeRow, table: _Table, frame: Frame, *, is_remark_below: b
     pieces: list[Piece] = [
         *entry.draw_leds(frame, measure_leds_width(frame)),
         *frame.draw_node_name(node.name, table.name),
-        (" " * GAP + frame.fit(node.state.value, STATE_CELLS), word_style(node.state)),
+        (" " * GAP + frame.fit(name_state(node.state), STATE_CELLS), word_style(node.state)),
     ]
     remark, style = _choose_remark(entry)
     if _is_away(entry):
@@ -154,7 +154,7 @@ def _draw_table(entries: Sequence[NodeRow], frame: Frame, height: int) -> list[L
 
 def matches_filter(node: NodeView, filter_text: str) -> bool:
     """Return whether a node has every word of the filter in its name, state, role, note or addresses, ignoring case."""
-    searchable_text = " ".join((node.name, node.state.value, describe_role(node), node.note, *node.holds)).lower()
+    searchable_text = " ".join((node.name, name_state(node.state), describe_role(node), node.note, *node.holds)).lower()
     return all(word in searchable_text for word in filter_text.lower().split())
 
 

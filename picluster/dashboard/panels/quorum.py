@@ -31,9 +31,9 @@ def draw_voter_marks(quorum: QuorumView, frame: Frame) -> list[Piece]:
 
 
 def describe_voter_counts(quorum: QuorumView) -> str:
-    """Return a phrase such as `2 of 3 voters alive, 2 needed`."""
-    gateway = " and the gateway's vote" if quorum.tie_breaker else ""
-    return f"{len(quorum.alive)} of {len(quorum.voters)} voters alive{gateway}, {quorum.needed} needed"
+    """Return a phrase such as `2 of 3 votes, 2 needed`."""
+    gateway = " and the gateway's" if quorum.tie_breaker else ""
+    return f"{len(quorum.alive)} of {len(quorum.voters)} votes{gateway}, {quorum.needed} needed"
 
 
 def _describe_missing_voters(quorum: QuorumView) -> str:
@@ -41,8 +41,8 @@ def _describe_missing_voters(quorum: QuorumView) -> str:
     alive = set(quorum.alive)
     missing = [voter for voter in quorum.voters if voter not in alive]
     if not quorum.is_held:
-        return f"no node may hold an address; missing: {', '.join(missing)}"
-    return f"missing: {', '.join(missing)}" if missing else f"all alive: {', '.join(quorum.voters)}"
+        return f"no address is served; missing: {', '.join(missing)}"
+    return f"missing: {', '.join(missing)}" if missing else f"all up: {', '.join(quorum.voters)}"
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -50,7 +50,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     quorum = snapshot.quorum
     reserve_text, style = format_reserve(snapshot)
     return [
-        frame.draw_heading("quorum"),
+        frame.draw_heading("majority"),
         frame.draw_row(*draw_voter_marks(quorum, frame), (f"  {reserve_text}", style)),
         frame.draw_row((describe_voter_counts(quorum), PLAIN)),
         frame.draw_row((frame.fit(_describe_missing_voters(quorum), frame.inner_width), QUIET)),
@@ -61,11 +61,11 @@ def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Lin
     """Return the quorum in one line: the voters' marks, how many more may fail, and their counts if these fit."""
     quorum = snapshot.quorum
     reserve_text, style = format_reserve(snapshot)
-    start: list[Piece] = [("quorum  ", STRONG), *draw_voter_marks(quorum, frame), (f"  {reserve_text}", style)]
+    start: list[Piece] = [("majority  ", STRONG), *draw_voter_marks(quorum, frame), (f"  {reserve_text}", style)]
     room = frame.inner_width - sum(len(text) for text, _ in start)
     count_texts = (
         f"  {frame.glyphs.dot}  {text}"
-        for text in (describe_voter_counts(quorum), f"{len(quorum.alive)} of {len(quorum.voters)} alive")
+        for text in (describe_voter_counts(quorum), f"{len(quorum.alive)} of {len(quorum.voters)} votes")
     )
     return [frame.draw_row(*start, (next((text for text in count_texts if len(text) <= room), ""), QUIET))][:height]
 

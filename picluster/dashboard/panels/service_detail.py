@@ -1,4 +1,4 @@
-"""The page of one service or floating address: its state on each node, its data, its address, and its events."""
+"""The page of one service or floating address: its state and data, its last exit, its usage, its address, and its events."""
 
 from __future__ import annotations
 
@@ -9,58 +9,102 @@ from rich.style import Style
 
 from picluster.core.conditions.workloads import Workload
 from picluster.core.console.canvas import Frame, Line
-from picluster.core.console.palette import BAD, GOOD, PLAIN, STRONG, WARNING
-from picluster.core.measures import MEGABYTE
-from picluster.core.model.readable_sizes import format_size
+from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
+from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
-from picluster.dashboard.panels import addresses, events
-from picluster.dashboard.panels.services import COLUMNS
+from picluster.core.texts.exits import describe_last_exit
+from picluster.core.texts.links import describe_taken_name
+from picluster.dashboard.panels import addresses, containers, events
+from picluster.dashboard.panels.services import COLUMNS, format_state, with_link
+from picluster.dashboard.wording import name_service
 
-TERM_CELLS = 12
-TERMS = {"copy": "age of copy", "volume": "volume fill", "backup": "last backup", "memory": "memory", "link": "link"}
-TERMS |= {"writes": "writes"}
+TERM_CELLS = 10
+DATA_TERMS = {"copy": "age of copy", "volume": "volume fill", "backup": "last backup", "writes": "writes"}
+LINES_FOR_EVENTS = 5
+AIRY_LINES = 30
+"""The height from which blank lines part the sections."""
+
+Fact = tuple[str, str, Style]
 
 
-def draw_service_page(workload: Workload, snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    lines = [frame.draw_heading(workload.name)]
-    parts = [view for view in snapshot.services if workload.name in (view.app, view.name)] if workload.service else []
-    for term, text, style in _list_facts(workload, parts):
-        for number, wrapped_text in enumerate(frame.wrap(text, max(8, frame.inner_width - TERM_CELLS - 1))):
-            lines.append(
-                frame.draw_row((frame.fit("" if number else term, TERM_CELLS) + " ", STRONG), (wrapped_text, style))
-            )
+def draw_service_page(
+    workload: Workload, last_lines: Sequence[str], snapshot: ClusterSnapshot, frame: Frame, height: int
+) -> list[Line]:
+    """The facts come first. Then the last lines before an exit, one line for each container, the address and a few events
+    get their room in turn, and the graphs grow into the rest."""
+    parts = [view for view in snapshot.services if view.app_name == workload.name] if workload.service else []
+    measured = containers.list_measured(parts, frame)
+    gap = [frame.draw_blank_row()] * (height >= AIRY_LINES)
+    lines = [frame.draw_heading(name_service(workload.name))]
+    for term, text, style in _list_facts(with_link(workload, snapshot), parts, snapshot):
+        for number, part in enumerate(frame.wrap(text, max(8, frame.inner_width - TERM_CELLS - 1))):
+            lines.append(frame.draw_row((frame.fit("" if number else term, TERM_CELLS) + " ", STRONG), (part, style)))
+    usage_height = len(gap) + 1 + len(measured) if measured else 0
+    if log := _draw_last_lines(workload, last_lines, frame, max(4, height - len(lines) - len(gap) - usage_height)):
+        lines += [*gap, *log]
+    address: list[Line] = []
     if workload.floating is not None:
-        address_snapshot = replace(snapshot, addresses=(workload.floating,))
-        lines += [
-            frame.draw_blank_row(),
-            *addresses.PANEL.draw(address_snapshot, frame, addresses.PANEL.heights(address_snapshot, frame)[-1]),
-        ]
-    events_height = height - len(lines) - 1
-    return (
-        [*lines, frame.draw_blank_row(), *events.draw_events_about(snapshot, workload.name, frame, events_height)]
-        if events_height > 1
-        else lines[:height]
-    )
+        only_address = replace(snapshot, addresses=(workload.floating,))
+        address = [*gap, *addresses.PANEL.draw(only_address, frame, addresses.PANEL.heights(only_address, frame)[-1])]
+    usage_height = max(usage_height, height - len(lines) - len(address) - len(gap) - LINES_FOR_EVENTS)
+    if usage := containers.draw_containers(measured, frame, min(usage_height, height - len(lines)) - len(gap)):
+        lines += [*gap, *usage]
+    lines += address if len(lines) + len(gap) + 2 <= height else []
+    if (events_height := height - len(lines) - len(gap)) > 1:
+        lines += [*gap, *events.draw_events_about(snapshot, workload.name, frame, events_height)]
+    return lines[:height]
 
 
-def _list_facts(workload: Workload, parts: Sequence[ServiceView]) -> Iterator[tuple[str, str, Style]]:
-    """Yield (label, text, style) for each fact on a service's page: state, successor, data, and its state on each node."""
-    yield "state", workload.state, PLAIN
-    if workload.is_running:
-        yield "successor", workload.successor or f"none: {workload.hindrance}", GOOD if workload.successor else WARNING
-    verdict = workload.succession.verdict
-    if verdict and workload.successor:
-        yield "rehearsal", verdict.text, PLAIN
-    for column in COLUMNS:
-        text, style = column.cell(workload)
-        if text and column.title in TERMS:
-            yield TERMS[column.title], text, style
+def _draw_last_lines(workload: Workload, last_lines: Sequence[str], frame: Frame, height: int) -> list[Line]:
+    """Return a title and the end of the log before the last exit, in at most `height` lines."""
+    ending = workload.service.last_exit if workload.service else None
+    if ending is None or not last_lines:
+        return []
+    width = max(8, frame.inner_width)
+    texts = [text for line in last_lines for text in ([line] if len(line) <= width else frame.wrap(line, width))]
+    heading = frame.draw_heading(f"last lines of {name_service(ending.service)} before it exited")
+    return [heading, *(frame.draw_row((text, PLAIN)) for text in texts[1 - height :])]
+
+
+def _list_facts(workload: Workload, parts: Sequence[ServiceView], snapshot: ClusterSnapshot) -> Iterator[Fact]:
+    """Yield (label, text, style) for each fact on a service's page."""
+    state, style = format_state(workload)
+    place = f" on {', '.join(workload.nodes)}" if workload.nodes else ""
+    yield "state", state + place + (f" for {format_duration(workload.for_s)}" if workload.for_s else ""), style
+    if name_service(workload.name) != workload.name:
+        yield "name", f"{workload.name}, in commands", QUIET
     for part in parts:
-        if len(parts) > 1:
-            memory = f", {format_size(part.memory_mb * MEGABYTE)}" if part.memory_mb else ""
-            yield "container", f"{part.name}{memory}", STRONG
-        for report in part.nodes:
+        yield from _list_troubles(part, f"{containers.name_container(part)} " if parts[1:] else "")
+    if workload.service and workload.service.link:
+        yield "link", workload.service.link, PLAIN
+    for local in snapshot.local_names:
+        if local.taken_by and local.app == workload.name:
+            yield "link", describe_taken_name(local), WARNING
+    if workload.is_running:
+        verdict = workload.succession.verdict
+        successor = f"to {workload.successor}{f'; {verdict.text}' if verdict else ''}"
+        yield ("failover", successor, GOOD) if workload.successor else ("failover", f"none: {workload.hindrance}", WARNING)
+    cells = {DATA_TERMS[column.title]: column.cell(workload) for column in COLUMNS if column.title in DATA_TERMS}
+    if data := ", ".join(f"{term} {text}" for term, (text, _) in cells.items() if text):
+        yield "data", data, next((style for _, style in cells.values() if style in (WARNING, BAD)), PLAIN)
+
+
+def _list_troubles(part: ServiceView, prefix: str) -> Iterator[Fact]:
+    """Yield a container's last exit, and each node's report on it that says more than the app's state."""
+    if part.last_exit:
+        yield (
+            "last exit",
+            prefix + describe_last_exit(part.last_exit, part.restarts),
+            WARNING if part.recent_crash else PLAIN,
+        )
+    usual_states = (ServiceState.RUNNING, ServiceState.STOPPED) if part.run is RunMode.ONCE else (ServiceState.RUNNING,)
+    for report in part.nodes:
+        if report.note or report.state not in usual_states:
             since = f" for {format_duration(report.for_s)}" if report.for_s else ""
             note = f": {report.note}" if report.note else ""
-            yield f"on {report.node}", f"{report.state.value}{since}{note}", BAD if report.state.is_trouble else PLAIN
+            yield (
+                f"on {report.node}",
+                f"{prefix}{report.state.value}{since}{note}",
+                BAD if report.state.is_trouble else PLAIN,
+            )

@@ -22,7 +22,7 @@ from picluster.core.texts.moves import format_gap
 
 MOST_ROWS = 4
 LEAST_NAME_CELLS = 6
-"""With this width, the timeline starts in the same column as the texts after `quorum` and `client`."""
+"""With this width, the timeline starts in the same column as the texts after `client`."""
 DEMO_ADDRESS = "web"
 
 

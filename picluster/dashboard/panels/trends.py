@@ -1,6 +1,6 @@
 """The panel of graphs: the last minutes of every node side by side, as high as the screen allows.
 
-              temperature           load                  round trip
+              temperature           load                  ping
     pi1  46 °C ▁▁▂▂▂▃▃▂▂▂▂  17 % ▁▂▁▁▁▁▅█▃▁▁  0.4 ms ▁▁▁▁▁▁▁▁▁▁▁
 
 All graphs of one kind have one scale, so nodes can be compared.
@@ -13,47 +13,45 @@ from collections.abc import Sequence
 from rich.cells import cell_len
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
-from picluster.core.console.palette import PLAIN, QUIET, STRONG
+from picluster.core.console.palette import PLAIN, STRONG
 from picluster.core.console.recent_history import LOAD, RECEIVED, SENT, TEMPERATURE, TRIP, Measure
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
-from picluster.dashboard.panels.sparkline import draw_chart
+from picluster.dashboard.panels.graphs import LEAST_GRAPH_CELLS, SCALE_CELLS, describe_time_span, draw_graph
 
 BASIC_MEASURES = (TEMPERATURE, LOAD, TRIP)
 WIDE_SCREEN_MEASURES = (*BASIC_MEASURES, RECEIVED, SENT)
 """The graphs on a wide screen."""
 VALUE_CELLS = 8
 GAP = 2
-GRAPH_WIDTHS = (60, 30, 20, 15, 12, 10)
-"""The widths of a graph: numbers of equal parts of five minutes."""
-MAX_GRAPH_HEIGHT = 3
+MAX_GRAPH_HEIGHT = 8
 """The most lines of one graph."""
 AFTER_OTHERS = (0,) * 6
 """Heights of 0 for the first rounds in which lines are shared out, so that the other panels grow first."""
 
 
 def _list_nodes_with_history(snapshot: ClusterSnapshot, frame: Frame) -> list[NodeView]:
-    """Return the nodes for which temperature, load or round trip was recorded in the last minutes."""
+    """Return the nodes for which temperature, load or ping was recorded in the last minutes."""
     nodes = (
         node
         for node in snapshot.nodes
-        if any(frame.past.find_node_peak(node.name, measure) is not None for measure in BASIC_MEASURES)
+        if any(frame.past.find_peak(node.name, measure) is not None for measure in BASIC_MEASURES)
     )
     return list(nodes) if frame.past.slices else []
 
 
-def _lay_out_graphs(nodes: list[NodeView], frame: Frame) -> tuple[int, int, Sequence[Measure]]:
+def _lay_out_graphs(nodes: list[NodeView], frame: Frame) -> tuple[int, int, Sequence[Measure[NodeView]]]:
     """Return the width of the names, the width of each graph (0 if none fits), and the measures to show."""
     name_width = min(16, max(cell_len(node.name) for node in nodes)) + GAP
     recorded_measures = [
         measure
         for measure in WIDE_SCREEN_MEASURES
-        if any(frame.past.find_node_peak(node.name, measure) is not None for node in nodes)
+        if any(frame.past.find_peak(node.name, measure) is not None for node in nodes)
     ]
     for measures in (recorded_measures, [measure for measure in recorded_measures if measure in BASIC_MEASURES]):
         room = (frame.inner_width - name_width) // len(measures) - VALUE_CELLS - 1 - GAP
-        graph_width = next((graph_width for graph_width in GRAPH_WIDTHS if graph_width <= room), 0)
-        if graph_width:
-            return name_width, graph_width, measures
+        is_basic = all(measure in BASIC_MEASURES for measure in measures)
+        if room >= LEAST_GRAPH_CELLS + (0 if is_basic else SCALE_CELLS):
+            return name_width, room, measures
     return name_width, 0, BASIC_MEASURES
 
 
@@ -66,10 +64,10 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
         return []
     name_width, graph_width, measures = _lay_out_graphs(nodes, frame)
     titles = "".join(frame.fit(measure.title, VALUE_CELLS + 1 + graph_width + GAP) for measure in measures)
-    title = "trends"
+    title = describe_time_span(frame)
     lines = [frame.draw_heading(title, " " * max(1, name_width + VALUE_CELLS - len(title)) + titles.rstrip())]
     for node in nodes:
-        charts = {measure: draw_chart(node.name, measure, frame, graph_width, rows) for measure in measures}
+        charts = {measure: draw_graph(node.name, measure, frame, graph_width, rows) for measure in measures}
         for row in range(rows):
             is_last_row = row == rows - 1
             pieces: list[Piece] = [(frame.fit(node.name if is_last_row else "", name_width), STRONG)]
@@ -77,12 +75,12 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
                 pieces.append(
                     (frame.fit(_format_value(node, measure) if is_last_row else "", VALUE_CELLS, "right") + " ", PLAIN)
                 )
-                pieces.append((chart_lines[row] + " " * GAP, QUIET))
+                pieces += [*chart_lines[row], (" " * GAP, PLAIN)]
             lines.append(frame.draw_row(*pieces))
     return lines
 
 
-def _format_value(node: NodeView, measure: Measure) -> str:
+def _format_value(node: NodeView, measure: Measure[NodeView]) -> str:
     value = measure.read(node)
     return "" if value is None else measure.words(value)
 

@@ -12,6 +12,7 @@ from picluster.core.console.palette import BARS, GOOD, SEVERITIES, STATES, STRON
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.headlines import list_headlines
+from picluster.dashboard.wording import name_services_in
 
 
 def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame, *, is_brief: bool = False) -> list[Line]:
@@ -26,7 +27,7 @@ def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame, *, is_brief: bool
     lines = []
     for headline, styles in zip(headlines, (BARS, STATES), strict=False):
         style = styles[headline.severity]
-        for number, text in enumerate(frame.wrap(headline.text, room)):
+        for number, text in enumerate(frame.wrap(name_services_in(headline.text), room)):
             word = frame.fit("" if number else f" {headline.word}", indent)
             lines.append(frame.draw_row((word, style + STRONG), (frame.fit(text, room), style)))
     return lines
@@ -35,7 +36,7 @@ def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame, *, is_brief: bool
 def _draw_problem(problem: Condition, frame: Frame) -> list[Line]:
     style = SEVERITIES[problem.severity]
     mark = frame.glyphs.mark(problem.severity)
-    texts = frame.wrap(str(problem), max(8, frame.inner_width - 2))
+    texts = frame.wrap(name_services_in(str(problem)), max(8, frame.inner_width - 2))
     return [frame.draw_row(("  " if number else f"{mark} ", style), (text, style)) for number, text in enumerate(texts)]
 
 

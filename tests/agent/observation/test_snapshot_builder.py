@@ -298,13 +298,13 @@ def test_quorum_lost_and_found() -> None:
 
 def test_who_arrives_late_takes_what_it_finds_for_granted() -> None:
     assert story({}, well(), arriving=True) == []
-    assert {"pi2 is online", "web → pi1: no previous holder is known"} <= set(story({}, well()))
+    assert {"pi2 is online", "web → pi1: no other Pi is known to have had it"} <= set(story({}, well()))
 
 
 def test_what_happens_just_as_somebody_arrives_is_news() -> None:
     after = well()
     after["pi1"] = PeerReport(heartbeat("pi1", held(held_ms=200)), 50 * MS)
-    assert story({}, after, arriving=True) == ["web → pi1: no previous holder is known"]
+    assert story({}, after, arriving=True) == ["web → pi1: no other Pi is known to have had it"]
 
 
 @pytest.mark.parametrize(
@@ -316,7 +316,7 @@ def test_what_happens_just_as_somebody_arrives_is_news() -> None:
         (Cause.UNFIT, "pi1 could no longer hold it"),
         (Cause.MOVED, "a move was requested"),
         (Cause.FAILBACK, "the preferred node pi2 is back"),
-        (Cause.EXPIRED, "the lease held by pi1 expired"),
+        (Cause.EXPIRED, "pi1 lost contact with the others"),
     ],
 )
 def test_a_move_says_who_to_whom_how_long_and_why(cause: Cause, reason: str) -> None:
@@ -334,7 +334,7 @@ def test_every_cause_has_its_words() -> None:
         told = describe_move(seen(after).addresses[0])
         assert "{" not in told
         assert not told.endswith(f": {cause.value}")
-    assert describe_move(seen(well("nobody")).addresses[0]) == "web: no holder"
+    assert describe_move(seen(well("nobody")).addresses[0]) == "web: on no Pi"
 
 
 def test_an_unknown_cause_is_told_as_it_came() -> None:

@@ -7,7 +7,7 @@ from tests.core.conditions.snapshots import FAILED, MISSING, RUNNING, SILENT, ST
 from tests.support.tables import cases
 
 PAIR, FULL = ("pi1", "pi2"), (MISSING, Code.CARD_FULL)
-NO_MAJORITY, NOT_REACHED = "too few Pis would be left for a majority", "pi2 would not reach a majority of the voters"
+NO_MAJORITY, NOT_REACHED = "too few Pis would be left for a majority", "pi2 would not reach a majority"
 ONLY_PI3_VOTES = QuorumView(("pi3",), ("pi3",), 1)
 
 

@@ -50,7 +50,7 @@ def test_the_formula_gives_the_known_extremes() -> None:
 
 
 def test_the_palette_is_found() -> None:
-    assert {palette.GREEN, palette.AMBER, palette.RED, palette.BLUE} == colours()
+    assert {palette.GREEN, palette.AMBER, palette.RED, palette.BLUE, palette.TEAL, palette.PURPLE, palette.PINK} == colours()
 
 
 @pytest.mark.parametrize("system", [ColorSystem.TRUECOLOR, ColorSystem.EIGHT_BIT], ids=lambda system: str(system.name))

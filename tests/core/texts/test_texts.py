@@ -45,4 +45,4 @@ def test_milliseconds(length_ms: float, words: str) -> None:
 
 def test_small_numbers_are_words_and_states_are_counted() -> None:
     assert [spell_count(count) for count in (0, 1, 6, 7)] == ["no", "one", "six", "7"]
-    assert describe_state_counts(stack(10).nodes) == "1 silent, 1 standby, 1 holder, 7 ready"
+    assert describe_state_counts(stack(10).nodes) == "1 silent, 1 standby, 1 serving, 7 ready"
