@@ -52,6 +52,7 @@ COVERED = {
     "cluster/test_new_cards": "controller/edits controller/plan backup",
     "cluster/test_notifications": "notifications core/conditions",
     "cluster/test_planned_work": "services/install agent/hosting power",
+    "cluster/test_protection": "controller/protection controller/cluster backup",
     "cluster/test_real_ntfy": "notifications/system",
     "cluster/test_service": "agent",
     "cluster/test_small_pis": "lab/booted",
