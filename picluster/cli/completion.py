@@ -294,7 +294,7 @@ def build_fish_script(commands: Mapping[str, Offers]) -> str:
         if ADDRESS_NAMES in offers.anywhere:
             lines.append(f"{prefix} -f -a '(_picluster_addresses)' -d address")
         if SERVICE_NAMES in offers.anywhere:
-            lines.append(f"{prefix} -f -a '(_picluster_services)' -d service")
+            lines.append(f"{prefix}{' -f' * (NAMES not in offers.anywhere)} -a '(_picluster_services)' -d service")
         for option, text in offers.options.items():
             name = f"-l {option[2:]}" if option.startswith("--") else f"-s {option[1:]}"
             value = fish_offer(offers.values.get(option))

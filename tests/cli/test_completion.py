@@ -85,7 +85,7 @@ NAMES = sorted(path.stem for path in EXAMPLES)
 
 @pytest.mark.needs("bash")
 def test_bash_completes_the_names_of_inventories_and_files_too() -> None:
-    assert completed("check", "") == completed("up", "") == NAMES
+    assert completed("check", "") == completed("up", "")[: len(NAMES)] == NAMES
     assert completed("check", "t") == ["tests", *NAMES]
     assert completed("drill", "--force", "ten") == ["ten-pis"]
     assert completed("node", "add", "pi4", "thr") == ["three-pis"]
@@ -115,6 +115,8 @@ def test_bash_completes_services(tmp_path: Path) -> None:
     assert completed("services", "re", where=tmp_path) == ["remove", "renew", "rehearse", "restart"]
     assert completed("services", "restart", "", where=tmp_path) == ["home", "photos"]
     assert completed("services", "stop", "p", where=tmp_path) == ["photos"]
+    for words in (["logs"], ["up"], ["up", "--yes", "home"], ["stop", "home"]):
+        assert completed(*words, "p", where=tmp_path) == ["photos"]
     (tmp_path / "compose.yml").touch()
     assert completed("services", "import", "", where=tmp_path) == ["compose.yml", "home.toml"]
 
