@@ -87,7 +87,7 @@ def split_flags(text: str) -> tuple[str, tuple[str, ...], str]:
     """Return the keyword, the flags and the rest of an instruction."""
     words = WORD.finditer(text)
     keyword = next(words)[0].upper()
-    flags = []
+    flags: list[str] = []
     for word in words:
         if not word[0].startswith("--"):
             return keyword, tuple(flags), text[word.start() :].rstrip()
