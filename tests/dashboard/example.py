@@ -295,7 +295,7 @@ HOUSE = ClusterSnapshot(
         _address("photos", 62, 30_000, "pi3", "pi1", "pi2"),
     ),
     quorum=QuorumView(PIS, PIS, 2),
-    events=(event("18:51:58.2", "photos → pi3 after 3 ms: it was asked for"), event("18:52:03.0", "photos runs on pi3")),
+    events=(event("18:51:58.2", "photos → pi3: a move was requested"), event("18:52:03.0", "photos runs on pi3")),
     services=(
         ServiceView("pihole", "container-pihole.service", RunMode.EVERYWHERE, "dns", PIHOLE, link="http://pihole.home/"),
         _moving(
@@ -337,8 +337,8 @@ def after_cut(snapshot: ClusterSnapshot) -> ClusterSnapshot:
         events=(
             *snapshot.events,
             event("03:12:00.1", "pi2 fell silent: no power, no network, or hung", Severity.BAD),
-            event("03:12:04.1", "home-assistant → pi1 after 4020 ms: pi2 fell silent"),
-            event("03:12:04.1", "mqtt → pi1 after 4020 ms: pi2 fell silent"),
+            event("03:12:04.1", "home-assistant → pi1: pi2 fell silent"),
+            event("03:12:04.1", "mqtt → pi1: pi2 fell silent"),
             event("03:12:09.0", "mqtt runs on pi1"),
             event("03:12:09.4", "home-assistant runs on pi1"),
         ),

@@ -100,8 +100,6 @@ def _draw_readings(entry: NodeRow, frame: Frame, width: int, graph_height: int) 
         ]
         yield from _wrap_pieces(pieces, width, 2)[:1]
         return
-    if readings:
-        yield [(frame.fit(describe_time_span(frame), width, "right"), QUIET)]
     for measure, value in readings.items():
         title = TITLES.get(measure, measure.title)
         yield from draw_labelled_graph(entry.node.name, measure, title, value, frame, (width, graph_height))
@@ -113,11 +111,14 @@ def _draw_sd_card_writes(entry: NodeRow) -> list[Row]:
     return [[(f"card writes {amount}", choose_card_writes_style(entry))]] if amount else []
 
 
-def _draw_details(entry: NodeRow, width: int) -> list[Row]:
+def _draw_details(entry: NodeRow, frame: Frame, width: int) -> list[Row]:
+    """Return the row below the graphs: as many details as fit, and the time that the graphs span."""
     node = entry.node
     uptime = "" if node.uptime_s is None else f"up {format_duration(node.uptime_s)}"
     details = (node.endpoint.rpartition(":")[0], "" if node.voter else describe_role(node), uptime, node.version)
-    return _wrap_pieces([(detail, QUIET) for detail in details if detail], width, 2)[:1]
+    span = "" if node.state in NOT_SENDING_STATES else f"  {describe_time_span(frame)}"
+    rows = _wrap_pieces([(detail, QUIET) for detail in details if detail], width - len(span), 2) or [[]]
+    return [[*_fit_row(rows[0], frame, width - len(span)), (span, QUIET)]]
 
 
 def _fit_row(row: Row, frame: Frame, width: int) -> Row:
@@ -182,7 +183,7 @@ def _draw_cards(snapshot: ClusterSnapshot, frame: Frame, graph_height: int) -> l
                 _draw_if_it_dies(fates_by_node.get(entry.node.name), frame, inner_width),
                 list(_draw_readings(entry, frame, inner_width, graph_height)),
                 _draw_sd_card_writes(entry),
-                _draw_details(entry, inner_width) if graph_height else [],
+                _draw_details(entry, frame, inner_width) if graph_height else [],
             )
             for entry in group
         ]

@@ -39,14 +39,17 @@ def draw_containers(parts: Sequence[ServiceView], frame: Frame, height: int) -> 
     hidden = f", {len(parts) - len(shown)} more not shown" if len(shown) < len(parts) else ""
     lines = [frame.draw_heading("usage", f"   {describe_time_span(frame)}{hidden}")]
     name_width = min(frame.inner_width // 6, max(measure_text_width(name_container(view)) for view in shown)) + 2
-    size = max(LABEL_CELLS + 1, (frame.inner_width - name_width) // 2), min(MAX_GRAPH_HEIGHT, (height - 1) // len(shown))
+    has_gaps = height // len(shown) > 2
+    graph_height = min(MAX_GRAPH_HEIGHT, height // len(shown) - 1 if has_gaps else (height - 1) // len(shown))
+    size = max(LABEL_CELLS + 1, (frame.inner_width - name_width) // 2), graph_height
     for view in shown:
+        lines += [frame.draw_blank_row()] * (has_gaps and view is not shown[0])
         graphs = []
         for measure in MEASURES:
             value = measure.read(view)
             text: Piece = ("?", QUIET) if value is None else (measure.words(value), PLAIN)
             graphs.append(draw_labelled_graph(view.name, measure, measure.title, text, frame, size))
-        names = [*[""] * (size[1] - 1), name_container(view)]
+        names = [*[""] * (graph_height - 1), name_container(view)]
         lines += [
             frame.draw_row((frame.fit(name, name_width - 2) + "  ", STRONG), *cpu, *memory)
             for name, cpu, memory in zip(names, *graphs, strict=True)
