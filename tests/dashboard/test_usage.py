@@ -33,8 +33,8 @@ def details(app, size, snapshot=BUSY):
 @pytest.mark.parametrize("size", SIZES)
 def test_the_list_has_the_cause_of_each_crash_and_the_usage(size):
     shown = screen(BUSY, *size, View(past=PAST))
-    assert re.search(r"miniflux .* 2, code 3 +5 % .*181 MB", shown)
-    assert re.search(r"immich .* 1, out of memory +7 % .*650 MB", shown)
+    assert re.search(r"miniflux .* 2, code 3 +5.0 % .*181 MB", shown)
+    assert re.search(r"immich .* 1, out of memory +7.0 % .*650 MB", shown)
 
 
 @pytest.mark.parametrize("size", [(60, 24), *SIZES])
@@ -58,8 +58,8 @@ def test_the_details_have_the_exit_its_last_lines_and_each_container(size):
     assert "web exited with code 3 on pi1, 12 s ago (2 restarts)" in shown
     assert "line 8" in shown
     assert "KeyError: ?[2J'feed'" in shown
-    assert re.search(rf"web +CPU +4 % {BARS}+ .*memory +151 MB {BARS}+", shown)
-    assert re.search(rf"db +CPU +1 % {BARS}+ .*memory +30 MB {BARS}+", shown)
+    assert re.search(rf"web +CPU +4.0 % {BARS}+ .*memory +151 MB {BARS}+", shown)
+    assert re.search(rf"db +CPU +1.0 % {BARS}+ .*memory +30 MB {BARS}+", shown)
     assert "last lines" not in details("gitea", size)
 
 

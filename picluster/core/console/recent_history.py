@@ -15,11 +15,11 @@ from typing import Any, Generic, TypeVar
 from picluster.core.conditions.workloads import list_workloads
 from picluster.core.console.timelines import Timeline, extend_timeline
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.measures import MEGABYTE, NS_PER_S
-from picluster.core.model.readable_sizes import format_size
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView, ServiceView
 from picluster.core.model.vitals import Vitals
 from picluster.core.texts.amounts import format_bytes_per_second, format_milliseconds
+from picluster.core.texts.usage import format_cpu, format_memory
 
 SLICE_NS = 5 * NS_PER_S
 SLICES_KEPT = 60
@@ -56,10 +56,6 @@ def _format_percent(value: float) -> str:
     return f"{value:.0f} %"
 
 
-def _format_megabytes(value: float) -> str:
-    return f"{value:.0f} MB" if value < 1_000 else format_size(value * MEGABYTE)
-
-
 BUSY_LINK_BYTES_PER_S = 1e6
 """The top of the graphs of traffic. picluster's own traffic is a hundredth of it."""
 TEMPERATURE: Measure[NodeView] = Measure(
@@ -87,8 +83,10 @@ JOBS: Measure[NodeView] = Measure(
     "jobs", _make_sensor_reader(lambda vitals: vitals.job_pieces), lambda value: f"{value:.0f}", 0, 4
 )
 MEASURES = (JOBS, TEMPERATURE, LOAD, MEMORY, TRIP, JITTER, LOSS_TO, LOSS_FROM, RECEIVED, SENT)
-APP_CPU: Measure[ServiceView] = Measure("CPU", lambda view: view.cpu_percent, _format_percent, 0, 100)
-APP_MEMORY: Measure[ServiceView] = Measure("memory", lambda view: view.memory_mb, _format_megabytes, 0, 20)
+APP_CPU: Measure[ServiceView] = Measure("CPU", lambda view: view.cpu_percent, format_cpu, 0, 100)
+APP_MEMORY: Measure[ServiceView] = Measure(
+    "memory", lambda view: view.memory_mb, lambda value: format_memory(round(value)), 0, 20
+)
 CONTAINER_CPU = replace(APP_CPU)
 CONTAINER_MEMORY = replace(APP_MEMORY)
 """These are other measures than the apps', since a container may have the name of its app."""
