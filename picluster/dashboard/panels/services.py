@@ -28,6 +28,8 @@ from picluster.dashboard.wording import name_service
 
 LEAST_GAP = 2
 MOST_GAP = 5
+BUSY_PERCENT = 50
+"""From this share of a core on, the figure is bold. It is no warning, since work is what apps are for."""
 URGENT_RANK = 2
 """The rank of a column that has a warning, or by which the table is sorted."""
 GRAPHS_RANK = 10
@@ -101,7 +103,8 @@ def _read_usage(workload: Workload, measure: Measure[ServiceView]) -> float | No
 def _build_usage_column(measure: Measure[ServiceView], least: int) -> ServiceColumn:
     def format_cell(workload: Workload) -> Piece:
         value = _read_usage(workload, measure)
-        return "" if value is None else measure.words(value), PLAIN
+        is_busy = measure is APP_CPU and (value or 0) >= BUSY_PERCENT
+        return "" if value is None else measure.words(value), STRONG if is_busy else PLAIN
 
     return ServiceColumn(measure.title, 3, format_cell, "right", least, measure)
 
