@@ -12,6 +12,7 @@ import select
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from picluster.agent.system.executor_socket import LAB_SOCKET, ExecutorEnd
 from picluster.core.system.clock import BootClock
 from picluster.lab.cluster_files import APPS
 from picluster.lab.processes import build_lab_environment
+from picluster.lab.sample_service import CRASH_CODE
 from picluster.services.daemon.daemon import Executor
 from picluster.services.daemon.start_permits import HUNDREDTH_NS, Permits
 from picluster.services.daemon.world import ExecutorDependencies
@@ -35,6 +37,7 @@ class ProcessUnits:
         self._command = command
         self._leases = leases
         self._programs: dict[str, subprocess.Popen[bytes]] = {}
+        self._restarts: Counter[str] = Counter()
 
     def start(self, unit: str) -> None:
         """Start the unit's program if its lease allows that and it is not running yet."""
@@ -64,8 +67,17 @@ class ProcessUnits:
         return True
 
     def state(self, unit: str) -> str:
-        """Return `active` if the unit's program runs, else `inactive`."""
-        return "active" if self.pids(unit.removesuffix(".service")) else "inactive"
+        """Return `active` if the unit's program runs, else `inactive`. A program that has crashed is restarted first, as
+        with `Restart=on-failure`."""
+        name = unit.removesuffix(".service")
+        if name in self._programs and self._programs[name].poll() == CRASH_CODE:
+            del self._programs[name]
+            self._restarts[unit] += 1
+            self.start(unit)
+        return "active" if self.pids(name) else "inactive"
+
+    def read_property(self, unit: str, name: str) -> str:
+        return str(self._restarts[unit]) if name == "NRestarts" else ""
 
     def pids(self, service: str) -> frozenset[int]:
         """Return a set with the PID of the service's program, or an empty set if it does not run."""
@@ -86,7 +98,16 @@ def main(node: str, run_dir: str, diary: str) -> None:
     agent = ExecutorEnd(Path(run_dir) / LAB_SOCKET)
     clock = BootClock()
     world = ExecutorDependencies(
-        clock.now_ns, agent, units, units, Permits(leases), os.path.exists, AMPLE_MEMORY_MB, log_message, log_message
+        clock.now_ns,
+        agent,
+        units,
+        units,
+        Permits(leases),
+        os.path.exists,
+        AMPLE_MEMORY_MB,
+        log_message,
+        log_message,
+        detail=units.read_property,
     )
     executor = Executor(world)
     print("ready", flush=True)

@@ -16,6 +16,7 @@ from itertools import pairwise
 from pathlib import Path
 
 WRITE_INTERVAL_S = 0.01
+CRASH_CODE = 3
 FRESH_NS = 200_000_000
 """A run has ended if it has written no line for this long."""
 
@@ -61,6 +62,15 @@ def read_runs(file: Path) -> Runs:
     return runs
 
 
+def order_crash(file: Path) -> None:
+    """Make the service that writes to this file exit with `CRASH_CODE`, once."""
+    _locate_crash_order(file).touch()
+
+
+def _locate_crash_order(file: Path) -> Path:
+    return file.with_suffix(".crash")
+
+
 def main(node: str, file: str, parent: str) -> None:
     """Append a line to the file every `WRITE_INTERVAL_S`, until SIGTERM or the end of the process with the PID `parent`.
 
@@ -68,9 +78,13 @@ def main(node: str, file: str, parent: str) -> None:
     """
     signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit())
     run_number = time.monotonic_ns()
+    order = _locate_crash_order(Path(file))
     with Path(file).open("a", encoding="ascii", buffering=1) as diary:
         while parent == "alone" or os.getppid() == int(parent):
             diary.write(f"{node} {run_number} {time.monotonic_ns()}\n")
+            if order.exists():
+                order.unlink()
+                sys.exit(CRASH_CODE)
             time.sleep(WRITE_INTERVAL_S)
 
 

@@ -27,7 +27,7 @@ from picluster.lab.demo.keys import DemoOperator
 from picluster.lab.demo.script import SCENES, Director, Scene, SceneResult
 from picluster.lab.demo.work import spread_work
 from picluster.lab.fake_sensors import send_sensor_readings
-from picluster.lab.sample_service import read_runs
+from picluster.lab.sample_service import order_crash, read_runs
 from picluster.lab.world import World
 from picluster.monitoring.web.routes import Routes
 
@@ -45,8 +45,10 @@ ANIMATION_HEIGHT = 24
 FRAME_S = 0.4
 BEFORE_CUT_S = 3.0
 """How long the animation shows the healthy cluster."""
-AFTER_CUT_S = 8.0
+AFTER_CUT_S = 5.0
 """How long the animation shows the takeover."""
+AFTER_CRASH_S = 6.0
+"""How long it goes on once the crash is reported, which takes a few seconds."""
 
 
 def open_status_page_port() -> Listener:
@@ -155,7 +157,7 @@ def _shows_power_cut(snapshot: ClusterSnapshot) -> bool:
 
 
 def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:
-    """Start the Pis, pull the plug of the one that holds `web`, and save the dashboard of that time to
+    """Start the Pis, pull the plug of the one that holds `web`, crash `diary`, and save the dashboard of that time to
     `file` as an animated SVG. Print where it is, and return 0. Raises LabError if no other Pi took over."""
     director = Director(world)
     director.start()
@@ -182,6 +184,11 @@ def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:
                 raise LabError("no Pi answers at the address web")
             operator.press(str(world.stack.pi(unplugged).number % 10))
             record_screens(AFTER_CUT_S)
+            order_crash(world.diary)
+            deadline_s = time.monotonic() + WELL_TIMEOUT_S
+            while time.monotonic() < deadline_s and not any(view.last_exit for view in screens[-1][1].services):
+                record_screens(FRAME_S)
+            record_screens(AFTER_CRASH_S)
     finally:
         operator.close()
     if (successor := director.wait_for_holder()) in ("", unplugged):

@@ -196,6 +196,7 @@ def test_the_animation_shows_the_address_before_and_after_the_takeover(tmp_path)
     words = without_markup(drawn)
     assert words.index("SAFE") < words.index(f"{unplugged}isdown.") <= words.rindex("webmovedto")
     assert "No failover left" in drawn
+    assert re.search(r"CRASHED.*diaryexited", words)
 
 
 def test_a_picture_that_cannot_be_written_is_said(tmp_path: Path) -> None:
