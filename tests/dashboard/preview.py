@@ -15,7 +15,7 @@ from rich.console import Console
 from picluster.dashboard import export, live, screen
 from picluster.dashboard.actions import ClusterActions
 from picluster.lights.boards import Wiring
-from tests.dashboard.example import DEMO_KEYS, SCENES, Scenery, past_of, show
+from tests.dashboard.example import BUSY_APPS, DEMO_KEYS, SCENES, Scenery, past_of, show
 
 
 def preview(what):
@@ -28,10 +28,10 @@ def preview(what):
         with contextlib.suppress(KeyboardInterrupt):
             live.run(scenery.snapshot, scenery)
     elif what == "svg":
-        scene = SCENES["house-cut"]
+        scene = BUSY_APPS
         wirings = {node.name: Wiring() for node in scene.nodes}
         view = screen.View(keys=ClusterActions.keys, past=past_of(scene), wirings=wirings)
-        sys.stdout.write(export.render_svg(scene, 104, 34, view))
+        sys.stdout.write(export.render_svg(scene, 166, 45, view))
     else:
         show(importlib.import_module(f"picluster.dashboard.panels.{what}").PANEL)
 
