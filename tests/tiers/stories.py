@@ -115,6 +115,7 @@ COVERED = {
     "reach/test_who_gets_in": "apps/recipes services/firewall monitoring/web sites",
     "reach/test_witness": "services/witness sites",
     "reach/test_names": "discovery sites monitoring/web",
+    "screens/test_sick_apps": "dashboard services/system services/daemon services/logs",
     "screens/test_ten_apps": "core/console core/texts controller/plan monitoring/doctor",
     "services/test_arm_kernel": "volumes/system failover/system",
     "services/test_backup": "backup",
