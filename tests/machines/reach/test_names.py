@@ -59,8 +59,7 @@ def test_apps_open_by_name_before_and_after_a_pulled_plug(stage):
     printer = stage.world.connect_guest("printer", "52:54:00:00:00:07", [f"{PRINTER}/24"])
     with home_of(stage) as home:
         home.install("wiki")
-        assert "http://printer.local/" in home.owner.read
-        assert "router's DNS" not in home.owner.read
+        first_up = home.owner.read
         await_links(stage, laptop, dict.fromkeys(LINKS, 200))
         assert "http://wiki.local:8080/" in home.owner.asks("ps")
 
@@ -91,3 +90,5 @@ def test_apps_open_by_name_before_and_after_a_pulled_plug(stage):
         await_links(stage, laptop, dict.fromkeys(("http://wiki.local/", "http://home.local/"), "no address"))
         assert f"http://{WIKI}:8080/" in home.owner.asks("ps")
         assert identify_container() == container
+        assert "router's DNS" not in first_up
+        assert "http://printer.local/" in first_up
