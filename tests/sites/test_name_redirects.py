@@ -1,6 +1,7 @@
 """`http://wiki.local/` leads to the app's own port, by the real packet rules, page server and HAProxy."""
 
 import http.client
+import re
 import socket
 import subprocess
 from contextlib import closing
@@ -14,6 +15,7 @@ from picluster.core.system.network.links import Links
 from picluster.inventory import load
 from picluster.monitoring.web.named_pages import Redirects
 from picluster.runtime.rules.rule_file import ALWAYS
+from picluster.runtime.system.firewall.kernel_rules import NEEDS_GROUPS
 from picluster.sites.haproxy import CONFIGURATION
 from picluster.sites.name_redirects import list_redirect_rules
 from tests.discovery.system.surroundings_scene import PI, switch_with_boards
@@ -56,6 +58,13 @@ def ask(place, host, path="/", source=""):
 )
 def test_port_80_is_left_alone(text):
     assert list_rules(text) == []
+
+
+def test_an_app_in_the_nodes_network_is_redirected_only_where_its_own_sockets_are_recognised():
+    rules = list_rules(INVENTORY.replace('ports = ["2222:22", "3001:3001"]', 'network = "host", ports = ["8123"]'))
+    [redirect] = [rule for rule in rules if "dnat" in rule]
+    assert redirect.startswith("slices -")
+    assert re.search(NEEDS_GROUPS, redirect)
 
 
 @pytest.mark.slow

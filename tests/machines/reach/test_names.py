@@ -9,11 +9,30 @@ from urllib.parse import urlsplit
 import pytest
 
 from tests.discovery.system.avahi import avahi
-from tests.machines.reach.home import HOME_NETWORK, WIKI, _systems, home_of  # noqa: F401
+from tests.machines.reach.home import HOME_NETWORK, HOUSE, IMAGE, WIKI, _systems, home_of  # noqa: F401
 from tests.machines.support.fresh import WEB, fresh
 
 LINKS = ("http://wiki.local/say", "http://wiki.local:8080/say", "http://printer.local/", "http://home.local/health")
+LINKS += ("http://hub.local/say",)
 PRINTER = "10.77.0.7"
+HUB = f"""
+[addresses.hub]
+address = "{HOUSE}"
+[services.hub]
+image = "{IMAGE}"
+address = "hub"
+network = "host"
+ports = ["8123"]
+command = ["sh", "-c", "serve 8123; exec idle"]
+"""
+OWN_SERVER = f"""import socket
+server = socket.create_server(("{HOUSE}", 80), reuse_port=True)
+while True:
+    with server.accept()[0] as link:
+        link.recv(999)
+        link.sendall(b"HTTP/1.0 204 No Content\\r\\n\\r\\n")
+"""
+"""As if the app in the node's network began to listen at port 80."""
 
 
 def open_link(machine, resolver, url):
@@ -58,6 +77,7 @@ def test_apps_open_by_name_before_and_after_a_pulled_plug(stage):
     laptop = stage.world.connect_guest("laptop", "52:54:00:00:00:06", ["10.77.0.6/24"])
     printer = stage.world.connect_guest("printer", "52:54:00:00:00:07", [f"{PRINTER}/24"])
     with home_of(stage) as home:
+        home.inventory.write_text(home.inventory.read_text() + HUB)
         home.install("wiki")
         first_up = home.owner.read
         await_links(stage, laptop, dict.fromkeys(LINKS, 200))
@@ -71,6 +91,11 @@ def test_apps_open_by_name_before_and_after_a_pulled_plug(stage):
         await_links(stage, laptop, dict.fromkeys(LINKS, 200))
         stage.world.plug(holder)
         stage.settled("wiki", most_s=240.0)
+
+        hub = stage.pi(home.find_holder("hub"))
+        hub.run("systemd-run", "--unit=own", "--slice=picluster-hub.slice", "python3", "-c", OWN_SERVER)
+        await_links(stage, laptop, {"http://hub.local/": 204})
+        hub.run("systemctl", "stop", "own")
 
         with avahi("printer", printer) as device, avahi("laptop", laptop) as resolver:
             assert (device.name, resolver.resolve("printer.local")) == ("printer.local", PRINTER)
