@@ -58,6 +58,8 @@ CERTIFICATE_ADVICE = {
     ),
 }
 """The advice for each X509_V_ERR code of OpenSSL: not yet valid, or expired; self-signed, or of an unknown issuer."""
+NO_TLS_REASONS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG", "UNKNOWN_PROTOCOL"})
+"""What the releases of OpenSSL make of an answer in plain text."""
 LONGEST_MARK = 200
 CONTENT_RANGE = re.compile(r"bytes (\d{1,15})-(\d{1,15})/(\d{1,15}|\*)")
 
@@ -100,6 +102,10 @@ class RefusedError(ImageError):
 
 class UnansweredError(ImageError):
     """The server was not reached, or did not answer in time."""
+
+
+class NoTlsError(ImageError):
+    """The server has answered a request for https without TLS."""
 
 
 class _TemporaryError(Exception):
@@ -322,7 +328,7 @@ class _AnyStatusProcessor(urllib.request.HTTPErrorProcessor):
 
 @contextmanager
 def _translate_download_errors(url: str) -> Iterator[None]:
-    """Turn network errors within the block into `_TemporaryError`, and an invalid certificate into ImageError."""
+    """Turn network errors within the block into `_TemporaryError`, and missing or invalid TLS into ImageError."""
     try:
         yield
     except urllib.error.URLError as error:
@@ -330,6 +336,8 @@ def _translate_download_errors(url: str) -> Iterator[None]:
             advice = CERTIFICATE_ADVICE.get(error.reason.verify_code, "Check the URL and your proxy")
             raise ImageError(f"{url}: invalid certificate ({error.reason.verify_message}). {advice}") from None
         reason = error.reason
+        if isinstance(reason, ssl.SSLError) and reason.reason in NO_TLS_REASONS:
+            raise NoTlsError(f"cannot download {url}: the server speaks plain HTTP, not HTTPS") from None
         kind = _TemporaryError if isinstance(reason, BROKEN_CONNECTION_ERRORS) else _SilenceError
         raise kind(reason.strerror or str(reason) if isinstance(reason, OSError) else str(reason)) from None
     except TimeoutError:

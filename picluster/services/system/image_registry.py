@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlencode, urlsplit
 
-from picluster.cards.system.downloads import MOST_REDIRECTIONS, RefusedError, Web
+from picluster.cards.system.downloads import MOST_REDIRECTIONS, NoTlsError, RefusedError, UnansweredError, Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
 from picluster.errors import ImageError
 from picluster.provision.steps import StoredBlob
@@ -66,6 +66,7 @@ class ImageRegistry:
         self.saved: Path | None = None
         """The directory with the parts of images that no registry has."""
         self._logins_by_registry: dict[str, tuple[Login | None, str]] = {}
+        self._schemes: dict[str, str] = {}
         self._authorizations: dict[tuple[str, str], str] = {}
         self._redirected_authorizations: dict[tuple[str, str], dict[str, str]] = {}
         self.last_responses: dict[str, tuple[float, int]] = {}
@@ -81,7 +82,7 @@ class ImageRegistry:
         if expected_digest and self.has(expected_digest):
             return cached_file.read_bytes()
         accept = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
-        url = f"{_build_repository_url(reference)}/manifests/{which}"
+        url = f"{self._build_repository_url(reference)}/manifests/{which}"
         with _explain_absence(_describe_missing_image(reference, which)):
             content = self._request_with_login(
                 reference, url, lambda web: web.get(url, LONGEST_DOCUMENT), {"Accept": accept}
@@ -95,7 +96,7 @@ class ImageRegistry:
     def fetch_tag_digest(self, reference: Reference) -> str:
         """Ask the registry which digest the image's tag names now. Docker Hub does not count this as a pull. Raises
         ImageError."""
-        url = f"{_build_repository_url(reference)}/manifests/{reference.tag}"
+        url = f"{self._build_repository_url(reference)}/manifests/{reference.tag}"
         accept = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
         with _explain_absence(_describe_missing_image(reference, reference.tag)):
             return self._request_with_login(
@@ -129,7 +130,7 @@ class ImageRegistry:
         without new tags is the last.
         """
         tags: dict[str, None] = {}
-        first_url = url = f"{_build_repository_url(reference)}/tags/list?n=1000"
+        first_url = url = f"{self._build_repository_url(reference)}/tags/list?n=1000"
         has_links = False
         for _ in range(MOST_PAGES):
             with _explain_absence(f"{reference.registry} has no {reference.name}. Check its name"):
@@ -166,7 +167,9 @@ class ImageRegistry:
 
         `emit` receives the number of bytes so far.
         """
-        url = f"{_build_repository_url(reference)}/blobs/sha256:{layer.digest}"
+        if self.has(layer.digest):
+            return
+        url = f"{self._build_repository_url(reference)}/blobs/sha256:{layer.digest}"
         with self._cache.lock_download(layer.digest, url, self._waiting) as part:
             if self.has(layer.digest):
                 return
@@ -227,6 +230,26 @@ class ImageRegistry:
             if "config" in document:
                 yield from (entry["digest"].removeprefix("sha256:") for entry in (document["config"], *document["layers"]))
 
+    def _build_repository_url(self, reference: Reference) -> str:
+        if reference.registry not in self._schemes:
+            self._schemes[reference.registry] = self._choose_scheme(reference)
+        return f"{self._schemes[reference.registry]}://{_find_host(reference)}/v2/{reference.name}"
+
+    def _choose_scheme(self, reference: Reference) -> str:
+        """As in Docker, another machine that may use plain HTTP is tried with HTTPS first."""
+        if LOCAL_REGISTRY.fullmatch(reference.registry):
+            return "http"
+        with suppress(ImageError):  # the request itself reports that
+            try:
+                if self._allows_plain_http(reference.registry):
+                    Web().fetch_header(f"https://{_find_host(reference)}/v2/", "Date")
+            except (NoTlsError, UnansweredError):
+                return "http"
+        return "https"
+
+    def _allows_plain_http(self, host: str) -> bool:
+        return bool(LOCAL_REGISTRY.fullmatch(host)) or (self._logins is not None and self._logins.allows_plain_http(host))
+
     def _request_with_login(
         self, reference: Reference, url: str, ask: Callable[[Web], Found], headers: Mapping[str, str]
     ) -> Found:
@@ -243,6 +266,11 @@ class ImageRegistry:
         )
         try:
             return self._ask_through_redirections(reference, web, ask, self._authorizations.get(repository, ""))
+        except NoTlsError:
+            if self._logins is None or web.plain or self._allows_plain_http(reference.registry):
+                raise
+            fix = f"If you trust your network, add the line `http://{reference.registry}` to {self._logins.path}"
+            raise NoTlsError(f"{reference.registry} speaks plain HTTP, without TLS. {fix}") from None
         except RefusedError as refused:
             if refused.status != 401:
                 raise
@@ -254,7 +282,7 @@ class ImageRegistry:
         login, problem = self._find_login(reference.registry)
         for identity in (login, None) if login else (None,):
             try:
-                if authorization := _obtain_authorization(web, reference.name, challenge, identity):
+                if authorization := _obtain_authorization(web, reference.name, challenge, identity, self._allows_plain_http):
                     answer = self._ask_through_redirections(reference, web, ask, authorization)
                     self._authorizations[repository] = authorization
                     return answer
@@ -278,7 +306,7 @@ class ImageRegistry:
                     raise
                 answered_hosts.add(refused.host)
                 try:
-                    token = _obtain_authorization(web, reference.name, refused.challenge, None)
+                    token = _obtain_authorization(web, reference.name, refused.challenge, None, self._allows_plain_http)
                 except RefusedError:
                     token = ""
                 if not token:
@@ -325,7 +353,9 @@ def _describe_missing_image(reference: Reference, which: str) -> str:
     return f"{repository} has no tag {which}. Check the spelling of the image's name and tag"
 
 
-def _obtain_authorization(web: Web, repository: str, challenge: str, login: Login | None) -> str:
+def _obtain_authorization(
+    web: Web, repository: str, challenge: str, login: Login | None, allows_plain_http: Callable[[str], bool]
+) -> str:
     """Return the Authorization header that answers the challenge, or an empty string if there is none.
 
     For the scheme Bearer, a token is fetched. `web` is the client for the registry. Raises ImageError.
@@ -340,8 +370,8 @@ def _obtain_authorization(web: Web, repository: str, challenge: str, login: Logi
         "service": parameters.get("service", ""),
         "scope": parameters.get("scope", f"repository:{repository}:pull"),
     }
-    # Without TLS, a password never leaves this machine.
-    is_plain_http = web.plain and (login is None or bool(LOCAL_REGISTRY.fullmatch(urlsplit(parameters["realm"]).netloc)))
+    # Without TLS, a password goes only to this machine, or to one that the owner has allowed.
+    is_plain_http = web.plain and (login is None or allows_plain_http(urlsplit(parameters["realm"]).netloc))
     web = replace(web, plain=is_plain_http, headers={"Authorization": login.header} if login else {})
     answer = web.get(f"{parameters['realm']}?{urlencode(token_query)}", LONGEST_DOCUMENT)
     with suppress(ValueError, AttributeError, KeyError):
@@ -349,11 +379,6 @@ def _obtain_authorization(web: Web, repository: str, challenge: str, login: Logi
         token = str(fields.get("token") or fields["access_token"])
         return f"Bearer {token}" if token.isascii() and token.isprintable() else ""
     return ""
-
-
-def _build_repository_url(reference: Reference) -> str:
-    scheme = "http" if LOCAL_REGISTRY.fullmatch(reference.registry) else "https"
-    return f"{scheme}://{_find_host(reference)}/v2/{reference.name}"
 
 
 def _find_host(reference: Reference) -> str:

@@ -1,13 +1,15 @@
 """Finds the login for a private registry: among the cluster's secrets, or where `docker login` and `podman login` left it
-(man 5 containers-auth.json; docker/docker-credential-helpers)."""
+(man 5 containers-auth.json; docker/docker-credential-helpers). Also tells which registries may be asked without TLS."""
 
 from __future__ import annotations
 
 import base64
+import ipaddress
 import json
 import os
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import field
 from pathlib import Path
 from typing import Any
@@ -19,7 +21,8 @@ from picluster.core.secret_files import list_significant_lines, unquote_secret_v
 from picluster.errors import ImageError, InventoryError
 
 SECRET = "registries"  # noqa: S105  the name of a file
-"""The file in the secrets folder that has lines `REGISTRY USER PASSWORD`."""
+"""The file in the secrets folder that has lines `REGISTRY USER PASSWORD`, and `http://REGISTRY` to allow plain HTTP."""
+PLAIN_LINE = re.compile(r"http://\S+", re.IGNORECASE)
 HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
 HUB_KEY = "https://index.docker.io/v1/"
 """The name under which Docker stores the login of Docker Hub."""
@@ -55,10 +58,32 @@ class Logins:
         stored_logins = (self._find_in_auth_file(path, registry) for path in self._list_auth_files() if path.is_file())
         return self._find_in_secrets(registry) or next(filter(None, stored_logins), None)
 
+    def allows_plain_http(self, registry: str) -> bool:
+        """Tell whether the owner has allowed it: in the cluster's secrets, or as one of Docker's `insecure-registries`.
+
+        Raises ImageError if the former cannot be read.
+        """
+        lines = (unquote_secret_value(line.strip()) for _, line in self._list_lines())
+        entries = (*filter(PLAIN_LINE.fullmatch, lines), *self._list_insecure_registries())
+        return any(_normalize_host(entry) == registry.lower() or _is_in_network(registry, entry) for entry in entries)
+
+    def _list_insecure_registries(self) -> Iterator[str]:
+        """The files are those of Docker Desktop, of rootless Docker and of the usual daemon (man 8 dockerd)."""
+        home = Path(self._environment.get("HOME") or Path.home())
+        settings = Path(self._environment.get("XDG_CONFIG_HOME") or home / ".config")
+        for folder in (home / ".docker", settings / "docker", Path("/etc/docker")):
+            with suppress(ImageError, ValueError, LookupError, TypeError):  # a file that is of no use allows nothing
+                yield from map(str, json.loads(_read_text(folder / "daemon.json"))["insecure-registries"])
+
+    def _list_lines(self) -> list[tuple[int, str]]:
+        return list(list_significant_lines(_read_text(self.path))) if self.path.exists() else []
+
     def _find_in_secrets(self, registry: str) -> Login | None:
         """Return the registry's login from the cluster's secret `registries`, or None. Raises ImageError for a bad line."""
-        for number, line in list_significant_lines(_read_text(self.path)) if self.path.exists() else ():
+        for number, line in self._list_lines():
             fields = [unquote_secret_value(text) for text in line.split(maxsplit=2)]
+            if len(fields) == 1 and PLAIN_LINE.fullmatch(fields[0]):
+                continue
             if len(fields) < 3:
                 raise ImageError(
                     f"{self.path}, line {number}: expected a registry, a user and a password, separated by spaces"
@@ -121,8 +146,15 @@ def _normalize_host(name: str) -> str:
 
     Docker also stores URLs. Podman's logins for a part of a registry match no host.
     """
-    host = re.sub(r"^https?://([^/]*).*", r"\1", name).lower()
+    host = re.sub(r"^https?://([^/]*).*", r"\1", name.lower())
     return HUB[0] if host in HUB else host
+
+
+def _is_in_network(registry: str, network: str) -> bool:
+    """Tell whether the registry is named by an IPv4 address, and `network` is a range with it, such as `10.0.0.0/8`."""
+    with suppress(ValueError):
+        return "/" in network and ipaddress.ip_address(registry.partition(":")[0]) in ipaddress.ip_network(network, False)
+    return False
 
 
 def _read_text(path: Path) -> str:

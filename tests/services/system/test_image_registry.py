@@ -4,8 +4,10 @@ import base64
 import hashlib
 import json
 import os
+import socket
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -14,9 +16,11 @@ from picluster.errors import ImageError
 from picluster.inventory import load
 from picluster.services.containers.image import Layer, Reference
 from picluster.services.containers.image_choice import ContainerImages
+from picluster.services.system.image_lookup import ImageLookup
 from picluster.services.system.image_registry import ImageRegistry
 from picluster.services.system.registry_logins import Login, Logins
 from tests.provision.example_nodes import BOOKWORM, INVENTORY
+from tests.support.tables import cases
 
 LAYER = bytes(range(256)) * 4_000
 MANIFEST = json.dumps({"config": {}, "layers": []}).encode()
@@ -27,7 +31,7 @@ def digest(content):
 
 
 @contextmanager
-def serving(logins=("",), *, breaks=False, **more):
+def serving(logins=("",), *, breaks=False, realm_host="127.0.0.1", **more):
     """A registry that gives nothing without a token, and its layers from another address. These `logins` get a token.
     If it `breaks`, the first download of a layer ends halfway, and its token has expired by then."""
     asked, tokens = [], ["sesame"]
@@ -35,7 +39,7 @@ def serving(logins=("",), *, breaks=False, **more):
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
-            place = f"127.0.0.1:{self.server.server_address[1]}"
+            place = f"{realm_host}:{self.server.server_address[1]}"
             token = self.headers.get("Authorization", "")
             asked.append((self.path.partition("?")[0], token))
             if self.path.startswith("/token"):
@@ -173,6 +177,63 @@ def test_a_wrong_login_does_not_hide_public_images(tmp_path, line):
     with serving() as (reference, _):
         (tmp_path / "registries").write_text(line.format(reference.registry))
         assert with_logins(tmp_path).document(reference, "1") == MANIFEST
+
+
+@pytest.fixture
+def at_home(monkeypatch):
+    """Gives a reference whose registry counts as another machine. Its name still leads to the test's own server."""
+    resolve = socket.getaddrinfo
+    names = dict.fromkeys(("nas.test", "other.test"), "127.0.0.1")
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *more: resolve(names.get(host, host), *more))
+    return lambda reference: replace(reference, registry=reference.registry.replace("127.0.0.1", "nas.test"))
+
+
+@cases(
+    "file, text, is_allowed",
+    {
+        "nothing": ("registries", "", False),
+        "its line": ("registries", "http://{}\n", True),
+        "as saved on Windows": ("registries", "\ufeff# mine\r\nghcr.io a b\r\n HTTP://{}/ \r\n", True),
+        "another port": ("registries", "http://nas.test:1\n", False),
+        "only a login": ("registries", "http://{} owner secret\n", False),
+        "Docker Desktop": (".docker/daemon.json", '{"insecure-registries": ["{}"]}', True),
+        "rootless Docker": (".config/docker/daemon.json", '{"insecure-registries": ["10.0.0.0/8", "http://{}"]}', True),
+        "another registry of Docker": (".docker/daemon.json", '{"insecure-registries": ["nas.test"]}', False),
+        "a broken file of Docker": (".docker/daemon.json", '{"insecure-registries": ["{}"', False),
+    },
+)
+def test_plain_http_works_once_it_is_allowed_and_the_error_says_how(tmp_path, at_home, file, text, is_allowed):
+    with serving(**{digest(LAYER): LAYER}) as (local, asked):
+        reference = at_home(local)
+        (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / file).write_text(text.replace("{}", reference.registry), encoding="utf-8")
+        if not is_allowed:
+            lookup = ImageLookup(with_logins(tmp_path), patience_s=90)
+            assert lookup.list_architectures([f"{reference.registry}/a/b:1"]) == {}
+            assert asked == []
+            problem, line, path = lookup.explain_failure(reference.registry).split("`")
+            assert ("plain HTTP" in problem, path) == (True, f" to {tmp_path / 'registries'}")
+            (tmp_path / "registries").write_text(line)
+        registry = with_logins(tmp_path)
+        assert registry.document(reference, "1") == MANIFEST
+        registry.fetch(reference, Layer(digest(LAYER), len(LAYER)), lambda _size: None)
+
+
+@pytest.mark.parametrize(("registry", "is_allowed"), [("192.168.1.5:5000", True), ("192.168.2.5", False), ("nas", False)])
+def test_docker_may_allow_a_whole_network(tmp_path, registry, is_allowed):
+    (tmp_path / ".docker").mkdir()
+    (tmp_path / ".docker/daemon.json").write_text('{"insecure-registries": ["192.168.1.0/24"]}')
+    assert Logins(tmp_path, {"HOME": str(tmp_path)}).allows_plain_http(registry) is is_allowed
+
+
+@pytest.mark.parametrize("realm_host", ["nas.test", "other.test"])
+def test_a_password_goes_without_tls_only_to_a_host_that_is_allowed(tmp_path, at_home, realm_host):
+    with serving((OWNER.header,), realm_host=realm_host) as (local, asked):
+        reference = at_home(local)
+        (tmp_path / "registries").write_text(f"http://{reference.registry}\n{reference.registry} owner open sesame\n")
+        with nullcontext() if realm_host == "nas.test" else pytest.raises(ImageError):
+            assert with_logins(tmp_path).document(reference, "1") == MANIFEST
+        assert (("/token", OWNER.header) in asked) is (realm_host == "nas.test")
 
 
 @contextmanager
