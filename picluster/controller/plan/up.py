@@ -53,6 +53,7 @@ from picluster.services.layers.update_notices import describe_left_files, list_r
 from picluster.services.layers.usage import GetLayerUsage
 from picluster.services.orders.control import describe_broken_change
 from picluster.services.updates.deployment import Deployment, DeploymentResult
+from picluster.services.updates.notices import describe_effects
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import UpdateOutcome
 from picluster.services.updates.update import UpdateContext
@@ -130,8 +131,9 @@ class ClusterProvisioner:
             plan = self._edits.review(survey.plan, survey.facts, only)
             survey = replace(survey, plan=plan, first_starts=self._edits.verdict.first_starts)
         survey = self._plan_updates(survey)
-        notices = self._describe_left_files(survey)
-        return replace(survey, plan=replace(survey.plan, notices=(*survey.plan.notices, *notices)))
+        effects = describe_effects(self._inventory.services, survey.plan.nodes, survey.deployment.updates, survey.facts)
+        notices = (*survey.plan.notices, *effects, *self._describe_left_files(survey))
+        return replace(survey, plan=replace(survey.plan, notices=notices))
 
     def _describe_left_files(self, survey: Survey) -> Iterator[str]:
         """Ask the nodes that run the containers which the plan recreates what these have outside their mounts."""

@@ -20,6 +20,8 @@ class LastUpdate:
     changed: tuple[str, ...] = ()
     """The names of the services that the update has changed."""
     units: tuple[str, ...] = ()
+    running: tuple[str, ...] = ()
+    """Those of the units that keep running in a rollback that keeps the data."""
     app: str = ""
     """The app whose containers the update has exchanged in the inventory, if any."""
     sections: str = ""

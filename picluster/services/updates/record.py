@@ -98,6 +98,8 @@ class UpdateRecord:
     """The files and images of containers that the new version lacks. The controller removes them after the update."""
     excused: tuple[str, ...] = ()
     """Side parts that did not work before either. They restart, and are not judged."""
+    running: tuple[str, ...] = ()
+    """Those of the `units` that keep running while the data is saved, and during the trial. An undo restarts them too."""
 
     @property
     def mark(self) -> str:

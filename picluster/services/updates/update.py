@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service
-from picluster.inventory.groups import ServiceGroup
+from picluster.inventory.groups import ServiceGroup, sort_by_start_order
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
@@ -18,6 +18,7 @@ from picluster.services.install.service_resources import LIST
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem
 from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
+from picluster.services.updates.running_databases import find_reason_to_stop, is_database
 
 SHARED_STAMPS = (LIST, "images")
 """These cover all services of a node, so no undo takes them back."""
@@ -93,20 +94,41 @@ class Update:
 
         One that has only its layer in a volume restarts too, if nothing else keeps that volume from going back.
         """
-        unchanged = [service for service in self.group.services if service not in self.changed]
+        restarted = add_network_users({service.name for service in self.changed}, self.group.services)
+        unchanged = [service for service in self.group.services if service.name not in restarted]
         at_stake = {volume for service in self.changed for volume in service.mounted_volumes}
         at_stake.difference_update(*(service.mounted_volumes for service in unchanged))
         return tuple(service for service in unchanged if self.only_changes_settings and at_stake.isdisjoint(service.volumes))
 
     @property
     def restarted_group(self) -> ServiceGroup:
-        """The group of the services that the update restarts. Those with volumes that keep running count as outside of
-        it."""
+        """The group of the services that take part in the trial, and that an undo restarts. The untouched ones with volumes
+        count as outside of it."""
         running = self.untouched_services
         services = tuple(service for service in self.group.services if service not in running)
         return ServiceGroup(
             self.group.name, services, (*self.group.outside, *(service for service in running if service.mounted_volumes))
         )
+
+    def judge_databases(self) -> dict[Service, str]:
+        """Return the unchanged databases of the trial, each with the reason why it restarts; none if it keeps running."""
+        services = () if self.only_changes_settings or self.reloads else self.group.services
+        reasons: dict[Service, str] = {}
+        for database in (service for service in services if service not in self.changed and is_database(service)):
+            restarted = [service.name for service in services if reasons.get(service, True)]
+            reasons[database] = find_reason_to_stop(database, restarted)
+        return reasons
+
+    @property
+    def running_databases(self) -> tuple[Service, ...]:
+        """The databases that keep running during the trial, although an undo restores their data."""
+        return tuple(database for database, reason in self.judge_databases().items() if not reason)
+
+    @property
+    def restarted_services(self) -> tuple[Service, ...]:
+        """The services that a successful update restarts or reloads."""
+        running = self.running_databases
+        return tuple(service for service in self.restarted_group.services if service not in running)
 
     def list_steps(self, *nodes: str) -> list[Step]:
         """Return the update's provisioning steps on these nodes, or on all, without those that record the version."""
@@ -129,7 +151,7 @@ class Update:
         if self.reloads or (self.compose_app and not restarted.outside):
             return
         names = _join_names(self.changed)
-        if others := _join_names(service for service in restarted.services if service not in self.changed):
+        if others := _join_names(service for service in self.restarted_services if service not in self.changed):
             yield f"the update of {names} also restarts {others}, so that all their data can be rolled back if it fails"
         if restarted.outside:
             reason = "which keeps running" if self.untouched_services else "which does not move with it"
@@ -189,6 +211,7 @@ class Update:
             version_before=self.old[node].stamp,
             app=self.compose_app if node in self.removals else "",
             leftovers=(*(ImageItem(service.name) for service in gone_containers), *_make_items(removal_steps)),
+            running=tuple(database.unit for database in self.running_databases),
         )
 
     def find_gone_containers(self, node: str) -> list[Service]:
@@ -233,6 +256,15 @@ class Update:
 
         are_pinned = [pin_old_image(step) for step in self.list_steps(node) if isinstance(step, LoadImage)]
         return bool(are_pinned) and all(are_pinned)
+
+
+def add_network_users(names: Collection[str], services: Sequence[Service]) -> set[str]:
+    """Return the names, with the containers that use the network of any of them. systemd stops those along with it."""
+    restarted = set(names)
+    for service in sort_by_start_order([one for one in services if one.container and one.container.network_owner]):
+        if service.container and service.container.network_owner in restarted:
+            restarted.add(service.name)
+    return restarted
 
 
 def _make_items(steps: Iterable[Step]) -> Iterator[Item]:

@@ -426,7 +426,7 @@ class VolumeFiles:
 
         def take_marked_snapshot() -> None:
             """Take the read-only snapshot, together with the file that marks it as complete."""
-            with self._guard_new_snapshot(volume, name):
+            with self._guard_new_snapshot(volume, name), lock_spool(top):  # an update may be exchanging `live`
                 (top / f"{name}.done").touch()  # first, so that the snapshot's commit has it
                 take_snapshot(top / "live", top / name, read_only=True)
 

@@ -65,6 +65,10 @@ def plan_first_steps(text, version):
 def installed(text, before=BOOKWORM, version="1"):
     """The facts after an `up`."""
     steps = plan_first_steps(text, version) if before is BOOKWORM else planned(text, before, version)[1].nodes[0].steps
+    return record_steps(steps, before, version)
+
+
+def record_steps(steps, before=BOOKWORM, version="1"):
     files = {
         step.path: FileFact(hashlib.sha256(step.content).hexdigest(), step.mode, step.owner, step.content)
         for step in steps

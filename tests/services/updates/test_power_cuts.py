@@ -6,11 +6,13 @@ import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from picluster.errors import DataElsewhereError
 from picluster.provision.remote.commands import Commands
+from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.steps.files import put_file
 from picluster.provision.versions import PartKind, Version, VersionPart
@@ -33,6 +35,7 @@ pytestmark = [
 OLD = Version(1, "old", "", ("diary",), ("diary",), (VersionPart("diary", "1", PartKind.IMAGE),))
 NEW = replace(OLD, number=2, digest="new", update="first", parts=(VersionPart("diary", "2", PartKind.IMAGE),))
 PROGRAM, HOOK = "/etc/program", "/etc/systemd/system/diary.service.d/picluster.update.conf"
+RUNNING = ("diary.service",)
 CHANGING = {"fsync", "setxattr", "replace", "rename", "unlink", "fork_exec"}
 
 
@@ -71,22 +74,29 @@ class Card(Pi):
             self.updater.prepare()
         return self.node.read_text(PROGRAM), self.file.read_text() if self.file.exists() else ""
 
-    def stage(self):
+    def stage(self, running=()):
         steps = (FileItem(PROGRAM, b"new"),)
         volumes = (UpdateVolume("diary", self.volume.path, snapshots=True),)
         offer = UpdateRecord(
             "diary", "first", ("diary.service",), ("diary",), volumes, steps, version=NEW, version_before=OLD
         )
-        return self.records.stage(offer)
+        return self.records.stage(replace(offer, running=running))
 
-    def update(self, *, succeeds=True):
-        update = self.stage()
-        with self.records.runtime_path("trial").open("w") as trial:
+    def update(self, *, succeeds=True, running=(), meanwhile=lambda: None):
+        """With `running`, the new data is written through a folder that was opened before, as a container's mount is."""
+        update = self.stage(running)
+        with self.records.runtime_path("trial").open("w") as trial, ExitStack() as stack:
+            folder = Path(self.volume.path)
+            if running:
+                folder = Path(f"/proc/self/fd/{stack.enter_context(open_descriptor(folder))}")
             fcntl.flock(trial, fcntl.LOCK_EX)
             self.records.save_record(replace(update, phase=Phase.TRIAL, proven_s=1.0))
             self.updater.prepare()
             self.check(is_open=True)
-            self.write(b"new")
+            with (folder / "file").open("wb", buffering=0) as file:
+                file.write(b"new")
+                os.fsync(file.fileno())
+            meanwhile()
             if succeeds:
                 assert self.updater.commit() == ""
         self.updater.prepare()
@@ -127,10 +137,11 @@ def cut_at_each_step(image):
         sys.setprofile(None)
 
 
+@pytest.mark.parametrize("running", [(), RUNNING])
 @pytest.mark.parametrize(("succeeds", "outcomes"), [(True, ["old", "new"]), (False, ["old"])])
-def test_a_power_cut_at_each_step_leaves_one_version_with_its_data(first, tmp_path, succeeds, outcomes):
+def test_a_power_cut_at_each_step_leaves_one_version_with_its_data(first, tmp_path, succeeds, outcomes, running):
     with cut_at_each_step(first.place.with_name("card")) as images:
-        first.update(succeeds=succeeds)
+        first.update(succeeds=succeeds, running=running)
     first.files.close(first.volume)
     found = []
     for image in images:
@@ -145,6 +156,30 @@ def test_a_power_cut_at_each_step_leaves_one_version_with_its_data(first, tmp_pa
     assert len(found) > 15
     assert list(dict.fromkeys(found)) == outcomes
     assert found == sorted(found, reverse=True), "a version that has stayed never goes"
+
+
+@pytest.mark.parametrize("succeeds", [True, False])
+def test_a_replica_gets_nothing_that_a_running_database_writes_until_the_trial_has_passed(first, tmp_path, last, succeeds):
+    second = Card(tmp_path, last).install(OLD)
+    second.stage(RUNNING)
+    names = [first.send(second, 1)]
+    first.file.write_text("old, and only in the page cache")
+
+    def send():
+        if first.files.snapshot(first.volume, 1) != names[-1]:
+            names.append(first.send(second, 1, names[-1]))
+        copy = second.place / "diary" / names[-1]
+        return Version.from_mark(read_version_mark(copy)).digest, (copy / "file").read_text()
+
+    in_trial = []
+    first.update(succeeds=succeeds, running=RUNNING, meanwhile=lambda: in_trial.append(send()))
+    before = ("old", "old, and only in the page cache")
+    assert in_trial == [before]
+    assert send() == first.start(1) == (("new", "new") if succeeds else before)
+    first.write(b"later")
+    assert send() == second.start(2) == ("new" if succeeds else "old", "later")
+    kept = {folder.name: (folder / "file").read_text() for folder in (first.place / "diary/kept").iterdir()}
+    assert kept == ({"before-first": before[1]} if succeeds else {"update-first": "new"})
 
 
 def test_a_node_that_has_missed_the_update_refuses_its_data_until_it_has_that_version(first, tmp_path, last):

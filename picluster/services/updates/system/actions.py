@@ -143,6 +143,7 @@ def _summarize_last_update(files: UpdateFiles, services: Sequence[str]) -> LastU
         number=files.read_installed_version(update).number,
         changed=update.changed,
         units=update.units,
+        running=update.running,
         app=update.app,
         sections=update.app
         and files.hide_values(StoredInventory.read(update.inventory_before).extract_app(update.app)).to_text(),
@@ -180,6 +181,7 @@ def build_rollback_update(files: UpdateFiles, new_id: str, number: str, *, with_
         rolls_back=last.id,
         app=last.app,
         data_from=last.saved_name if with_data else "",
+        running=() if with_data else last.running,
         version=Version(
             int(number),
             version.digest,

@@ -2,6 +2,9 @@
 
 On btrfs the new version gets a writable snapshot, which replaces the data when the trial has succeeded. Until then other
 nodes keep receiving the old data, and a power cut leaves it, too. Other volumes are copied first, and changed in place.
+
+A database that keeps running cannot change to a snapshot. So the two exchange their names: the snapshot becomes `live`, and
+the subvolume in use becomes the trial's. All that follows is the same.
 """
 
 from __future__ import annotations
@@ -18,10 +21,11 @@ from picluster.core.model.backup import REFILLING_MARKER
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits import places, swap
-from picluster.provision.remote.edits.copies import list_applied
+from picluster.provision.remote.edits.copies import list_applied, lock_spool
 from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, UpdateRecord, UpdateVolume
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE, expires
+from picluster.volumes.system.btrfs_kernel import sync_file_system, take_snapshot
 from picluster.volumes.system.data_versions import MARK, read_version_mark
 from picluster.volumes.system.kept_data import KEPT_S, UPDATE_COPIES, create_copies_folder
 
@@ -87,10 +91,23 @@ class SnapshotData:
 
         It is made of the live data, or for a rollback of the saved data.
         """
-        if not self.trial.exists():
+        if self._update.running:
+            self._branch_off_live_data()
+        elif not self.trial.exists():
             source = self.find_saved_data(self._source, self._update.version) if self._source else self._live
             run("btrfs", "subvolume", "snapshot", str(source), str(self.trial), most_s=COPY_S)
         os.setxattr(self.trial, MARK, self._update.mark.encode())
+
+    def _branch_off_live_data(self) -> None:
+        """Make the mounted subvolume the trial's, and leave a snapshot of it as the live data. Programs may be writing."""
+        if self.is_on_trial():
+            return
+        if self.trial.exists() or not self._path.samefile(self._live):
+            raise VolumeError(f"{self._path} has the remains of an interrupted trial")
+        with lock_spool(self._top):  # or the replicator could copy the trial's data
+            take_snapshot(self._live, self.trial, read_only=False)
+            _swap_paths(self.trial, self._live)
+        sync_file_system(self._top)
 
     def mount_trial_data(self) -> None:
         """Mount the trial's snapshot at the volume's path. This is needed at each start of the new version."""

@@ -100,9 +100,9 @@ class Updater:
     def prepare(self, unit: str = "") -> bool:
         """Put in place the files of the version that belongs to the data. systemd runs this before each start in an update.
 
-        That may begin the trial, or conclude or undo the update. An exchange waits until all services of the group have
-        stopped, and raises ProvisionError after `QUIET_S`. Returns whether the version in place has this unit; without an
-        open update, nothing changes and the result is True.
+        That may begin the trial, or conclude or undo the update. An exchange waits until the group's services have
+        stopped, and raises ProvisionError after `QUIET_S`. Only the trial's beginning does not wait for those that keep
+        running. Returns whether the version in place has this unit; without an open update, the result is True.
         """
         if (update := self._files.read_open_update()) is None:
             return True
@@ -139,7 +139,8 @@ class Updater:
             data.check_complete()
         if update.phase is Phase.STAGED and update.side is Side.OLD and not is_new and not is_mixed:
             return True
-        if volumes and not all(read_unit_state(unit).is_quiet for unit in update.units):
+        stopping = (unit for unit in update.units if not (is_tried and unit in update.running))
+        if volumes and not all(read_unit_state(unit).is_quiet for unit in stopping):
             return False
         self._open_volumes(update)  # the last service that stopped has closed them
         if is_tried:
@@ -288,13 +289,18 @@ class Updater:
         units are reloaded instead of restarted, and watched only briefly.
         """
         is_short = reloads or not options.first
-        update = replace(update, phase=Phase.TRIAL, proven_s=time.time())
+        kept_units = tuple(unit for unit in update.running if read_unit_state(unit).is_active)
+        update = replace(update, phase=Phase.TRIAL, proven_s=time.time(), running=kept_units)
+        kept_names = [service.name for service in services if service.unit in kept_units]
         is_saved = all(volume.saved for volume in update.volumes)
         progress = StartProgress(self._report_progress, [volume.path for volume in update.volumes], is_saved=is_saved)
         judged = _exclude_services(services, update.excused)
         earlier_services = _exclude_services(earlier, update.excused)
         running = self._files.list_running_versions(update)
-        trials = create_trials(judged, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads, running=running)
+        create = partial(create_trials, progress=progress, max_watch_s=SHORT_WATCH_S if is_short else None, running=running)
+        # Apart, since no crash is excused by a database that was ready all the time.
+        trials = create(_exclude_services(judged, kept_names), restarts=not reloads)
+        trials |= create([service for service in judged if service.name in kept_names], restarts=False)
         undo_trials = create_trials(_take_ports(earlier_services, running), StartProgress(self._report_progress, ()), 0)
         for service in services:
             Path(note_path(seed_note_name(service.name))).unlink(missing_ok=True)
@@ -309,7 +315,7 @@ class Updater:
                 if reloads:
                     systemctl("reload", *trials)
                 else:
-                    restart_services(staying_services)
+                    restart_services(_exclude_services(staying_services, kept_names))
                 on_answer = partial(self._report_first_answer, update, trials.values())
                 unit, reason = watch_trials(trials, progress, partial(renew_hold_and_check_lease, services), on_answer)
             if not reason:
