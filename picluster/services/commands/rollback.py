@@ -1,4 +1,4 @@
-"""`picluster services rollback`: brings back the version of a service from before its last update, with its data."""
+"""`picluster services rollback`: brings back the version from before a service's last update, with or without its data."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
+from picluster.core.console.dialogue import ask_at_terminal, confirm, show_activity, show_lines, show_message
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import RunMode
-from picluster.core.texts.amounts import format_duration
-from picluster.errors import PiclusterError, ProvisionError
+from picluster.core.texts.amounts import format_duration, join_with_and
+from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.inventory.apps import services_named
 from picluster.inventory.groups import ServiceGroup, group_of
 from picluster.inventory.stored import StoredInventory
@@ -43,6 +44,7 @@ from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verd
 MANUAL_ROLLBACK_HINT = (
     "Set the earlier version in the inventory and run picluster up. For earlier data, use picluster restore"
 )
+KEPT_DATA = "the current data, which the earlier version may not be able to read"
 
 
 def new_update_id() -> str:
@@ -54,6 +56,20 @@ class RollbackOptions(ServiceArgument, YesOption, DryRunOption, JsonOption, With
     keep_data: bool = flag(
         "--keep-data", help="restore the previous version, but keep the current data (default: roll the data back too)"
     )
+
+
+@frozen_dataclass
+class Rollback:
+    """One of the two ways to take an update back."""
+
+    last_update: LastUpdate
+    group: ServiceGroup
+    node: str
+    with_data: bool
+    must_move: bool
+    warnings: tuple[str, ...]
+    lines: tuple[str, ...]
+    """All that the owner reads before the question."""
 
 
 def run(options: RollbackOptions) -> int:
@@ -74,52 +90,85 @@ def run(options: RollbackOptions) -> int:
             rollout, inventory, whole_group, options.service, service_names
         )
         silent_nodes = [name for name in other_nodes if name in rollout.cluster.silent_nodes]
-        node = _choose_rollback_node(whole_group, active_nodes, updates, silent_nodes, keeps_data=options.keep_data)
-        last_update = updates[next((name for name in active_nodes if name in updates), node)]
-        units = last_update.units
-        members = tuple(service for service in whole_group.services if service.unit in units)
-        group = ServiceGroup(last_update.name, members or whole_group.services)
-        warnings = (
-            []
-            if options.keep_data
-            else describe_unrestored_data(
-                whole_group, units, (*updates[node].unsaved, *list_outside_data(inventory, whole_group))
-            )
-        )
-        warnings += (
-            [f"{' and '.join(other_nodes)} will be skipped and will need picluster up afterwards"] if other_nodes else []
-        )
-        with_data = last_update.uses_data and not options.keep_data
-        if with_data and (users := list_data_users(inventory, group)):
-            warnings.append(f"anything that {' and '.join(users)} wrote to it since the update is rolled back too")
-        must_move = with_data and node not in active_nodes
+        plan = partial(_plan_rollback, inventory, whole_group, active_nodes, updates, other_nodes, silent_nodes)
+        rollback = plan(keeps_data=options.keep_data)
         session.watcher.clear_display()
         if not options.json:
-            move_lines = [f"it moves to {node} first, which has the earlier data"] if must_move else []
-            show_lines(*_describe_rollback(last_update, group, keeps_data=options.keep_data), *move_lines, *warnings)
+            show_lines(*rollback.lines)
         if options.dry_run:
             if options.json:
-                print(json.dumps(to_plain(replace(last_update, has_data=updates[node].has_data)), indent=2))
+                print(
+                    json.dumps(to_plain(replace(rollback.last_update, has_data=updates[rollback.node].has_data)), indent=2)
+                )
             return 0
-        if not confirm("Roll it back?", yes=options.yes):
+        if (keeps_data := _ask_for_choice(rollback, options)) is None:
             show_message("nothing was done")
             return 0
+        rollback = plan(keeps_data=keeps_data)
+        node, group, last_update = rollback.node, rollback.group, rollback.last_update
         session.ask_for_password(member for member in inventory.nodes if member.name in updates)
-        if must_move:
+        if rollback.must_move:
             _move_address(rollout.cluster, str(group.services[0].address), active_nodes[0], node)
         ending = UpdateOutcome(last_update.changed, new_update_id(), title=whole_group.services[0].app)
         number = max(int(time.time()), *(update.number + 1 for update in updates.values()))
-        rollout.send_each(updates, StageRollback(group.name, ending.id, number, with_data=not options.keep_data))
-        rollout.try_and_conclude(group, list(updates), ending, rehearses=False, follows=with_data)
+        rollout.send_each(updates, StageRollback(group.name, ending.id, number, with_data=not keeps_data))
+        rollout.try_and_conclude(group, list(updates), ending, rehearses=False, follows=rollback.with_data)
         if not ending.failure:
             _restore_container_list(
                 rollout, group.name, last_update, [name for name in rollout.cluster.fetch_statuses() if name not in updates]
             )
-            ending.notes += [*warnings, _pin_earlier_images(rollout, path, group, node, updates[node])]
+            ending.notes += [*rollback.warnings, _pin_earlier_images(rollout, path, group, node, updates[node])]
             ending.notes += ["backups record the newer version until you run picluster up"] if inventory.backup else []
         session.watcher.clear_display()
     _print_result(ending, as_json=options.json)
     return 1 if ending.failure else 0
+
+
+def _plan_rollback(
+    inventory: Inventory,
+    whole_group: ServiceGroup,
+    active_nodes: Sequence[str],
+    updates: Mapping[str, LastUpdate],
+    other_nodes: Sequence[str],
+    silent_nodes: Sequence[str],
+    *,
+    keeps_data: bool,
+) -> Rollback:
+    """Raises PiclusterError if the earlier data is wanted and cannot be used."""
+    node = _choose_rollback_node(whole_group, active_nodes, updates, silent_nodes, keeps_data=keeps_data)
+    last_update = updates[next((name for name in active_nodes if name in updates), node)]
+    members = tuple(service for service in whole_group.services if service.unit in last_update.units)
+    group = ServiceGroup(last_update.name, members or whole_group.services)
+    unsaved = (*updates[node].unsaved, *list_outside_data(inventory, whole_group))
+    warnings = [] if keeps_data else describe_unrestored_data(whole_group, last_update.units, unsaved)
+    if other_nodes:
+        warnings.append(f"{' and '.join(other_nodes)} will be skipped and will need picluster up afterwards")
+    with_data = last_update.uses_data and not keeps_data
+    if with_data and (users := list_data_users(inventory, group)):
+        warnings.append(f"anything that {' and '.join(users)} wrote to it since the update is rolled back too")
+    must_move = with_data and node not in active_nodes
+    lines = (
+        *_describe_rollback(last_update, group, keeps_data=keeps_data),
+        *([f"it moves to {node} first, which has the earlier data"] if must_move else []),
+        *warnings,
+        *([f"--keep-data rolls back only the version, and keeps {KEPT_DATA}"] if with_data else []),
+    )
+    return Rollback(last_update, group, node, with_data, must_move, tuple(warnings), lines)
+
+
+def _ask_for_choice(rollback: Rollback, options: RollbackOptions) -> bool | None:
+    """Return whether the current data is kept, or None if the owner wants no rollback.
+
+    `--yes` takes the data back too. That can be undone: a node refuses unless it can set the current data aside.
+    """
+    if options.yes or not rollback.with_data:
+        return options.keep_data if confirm("Roll it back?", yes=options.yes) else None
+    try:
+        answer = ask_at_terminal("Roll it back with its data (y), or keep the current data (k)? [y/k/N] ", secret=False)
+    except AccessError as error:
+        fix = "Confirm with --yes, or with --yes --keep-data"
+        raise PiclusterError(f"there is no terminal for confirmation: Roll it back? {fix}") from error
+    return {"y": False, "yes": False, "k": True, "keep": True}.get(answer.lower())
 
 
 def _print_result(ending: UpdateOutcome, *, as_json: bool) -> None:
@@ -248,9 +297,11 @@ def _describe_rollback(previous: LastUpdate, group: ServiceGroup, *, keeps_data:
     ago = f" {format_duration(max(0.0, time.time() - previous.tried_s))} ago" if previous.tried_s else ""
     apps = {service.name: service.app_name for service in group.services}
     name = " and ".join(dict.fromkeys(apps.get(name, group.app_name) for name in previous.changed))
-    yield f"{name} rolls back to the version from before its update{ago}, and restarts"
+    restarted = [service.name for service in group.services if not (keeps_data and service.unit in previous.running)]
+    restarts = f", and restarts {join_with_and(restarted)}".removesuffix(f" {name}" if restarted == [name] else "")
+    yield f"{name} rolls back to the version from before its update{ago}{restarts}"
     if previous.uses_data and keeps_data:
-        yield "it keeps its current data, which the earlier version may not be able to read"
+        yield f"it keeps {KEPT_DATA}"
     elif previous.uses_data:
         count = previous.written
         others = [other.name for other in group.services if other.name not in previous.changed]
