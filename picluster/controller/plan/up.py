@@ -480,7 +480,8 @@ class ClusterProvisioner:
         if survey.covers("services"):
             services = deployed.list_installed_services(self._inventory.services)
             untouched = survey.deployment.find_untouched(services) if _is_proven_by_trials(survey, deployed) else ()
-            report = self._verification.await_services(report, services, survey.plan, untouched)
+            updated = [name for ending in deployed.endings if not ending.failure for name in ending.names]
+            report = self._verification.await_services(report, services, survey.plan, untouched, updated)
         notes = self._edits.notes if self._edits else None
         marking_errors = notes.mark_folders_with_data(has_updated=bool(deployed.endings)) if notes else ()
         if notes and survey.covers("services"):

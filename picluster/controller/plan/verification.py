@@ -12,6 +12,7 @@ from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, build_agent_report, sees_all_well
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import RestartService
+from picluster.controller.plan.app_addresses import describe_app_addresses
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.reasons import Code
@@ -73,12 +74,19 @@ class Verification:
         problems = self._list_problems(health, fresh)
         return replace(report, standing=health, troubles=(*report.troubles, *problems), fresh_nodes=fresh)
 
-    def await_services(self, report: Report, services: Sequence[Service], plan: Plan, untouched: Collection[str]) -> Report:
+    def await_services(
+        self,
+        report: Report,
+        services: Sequence[Service],
+        plan: Plan,
+        untouched: Collection[str],
+        updated: Sequence[str] = (),
+    ) -> Report:
         """Wait until these services have answered or failed, and return the report with the failures and the present
         holders, since addresses may move meanwhile. A report that has problems already is returned at once.
 
         Failed services that `plan` has changed are restarted first, except for apps, and public certificates are awaited
-        too. `untouched` names the services that the updates have left alone.
+        too. `untouched` names the services that the updates have left alone, and `updated` those that have a new version.
         """
         if not services or report.troubles or report.failed or report.standing is None:
             return report
@@ -101,12 +109,13 @@ class Verification:
         self._end_progress(node)
         addresses = snapshot.addresses if (snapshot := take_snapshot()) else ()
         holders = {floating.name: floating.holder for floating in addresses if floating.holder}
+        pages = "\n".join(describe_app_addresses(snapshot, services, updated)) if snapshot else ""
         return replace(
             report,
             standing=replace(report.standing, holders={**report.standing.holders, **holders}),
             troubles=(*(self._explain_silent_service(service) for service in silent if not service.is_minor), *uncertified),
             warnings=tuple(self._explain_silent_service(service) for service in silent if service.is_minor),
-            page="" if silent else self._describe_page(services),
+            page=pages or ("" if silent else self._describe_page(services)),
         )
 
     def await_answers(self, services: Sequence[Service], informant: str) -> list[str]:
