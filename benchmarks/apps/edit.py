@@ -5,6 +5,9 @@
 A client on another machine measures the time from the command's start until the container answers with the new value. The
 aims are 1.5 times Compose's time plus 1 s; for an `up` with nothing to do 1 s, or 2 s with `--like`; and for `ps` twice the
 time of `docker compose ps`. The exit code is 0 if all are met, 1 if not, and 2 if nothing could be measured.
+
+With `--build`, one line of a Python app with PostgreSQL changes instead, and both build its image. Visitors may wait twice
+as long as under Compose, and an `up` with an unchanged source may take 0.3 s more than one without `build:`.
 """
 
 import argparse
@@ -24,6 +27,7 @@ from typing import NamedTuple
 
 from benchmarks.apps.installation import FIRST_ADDRESS, FIRST_DOCKER_ADDRESS, build_registry, install_apps
 from benchmarks.apps.measurement import settle
+from benchmarks.apps.own_code import build_python_registry, measure_deployments
 from benchmarks.apps.rows import MET, MISSED, NOT_MEASURED, ROWS
 from benchmarks.apps.world import DOCKER, ClusterStage, WorldWithDocker
 from picluster.errors import LabError
@@ -108,11 +112,14 @@ def measure_edits(stage: ClusterStage) -> int:
     return MET if answer_s <= aim_s and idle_s <= idle_aim_s and ps_s <= 2 * compose_ps_s else MISSED
 
 
-def install_and_measure(world: WorldWithDocker) -> int:
-    stage = ClusterStage(world)
+def install_and_measure(stage: ClusterStage) -> int:
+    install_apps(stage, ROW, build_registry(ROW))
+    return measure_edits(stage)
+
+
+def run_measurement(measure: Callable[[ClusterStage], int], world: WorldWithDocker) -> int:
     try:
-        install_apps(stage, ROW, build_registry(ROW))
-        return measure_edits(stage)
+        return measure(ClusterStage(world))
     except (LabError, AssertionError, OSError) as error:
         print(error, file=sys.stderr, flush=True)
         return NOT_MEASURED
@@ -121,13 +128,19 @@ def install_and_measure(world: WorldWithDocker) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser("bench-app-edit", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--like", choices=tuple(PROFILES), default="", help="slow the Pis down to this board")
-    hardware = Hardware(like=parser.parse_args().like)
+    parser.add_argument("--build", action="store_true", help="change a line of code instead of a variable")
+    options = parser.parse_args()
+    hardware = Hardware(like=options.like)
     if refusal := find_booted_lab_obstacle(hardware):
         parser.error(refusal)
     try:
         ensure_root_system(print, SYSTEM)
+        measure = partial(measure_deployments, registry=build_python_registry()) if options.build else install_and_measure
         return run_world(
-            lambda place, prepared: WorldWithDocker(Setting(4), place, prepared, {}), install_and_measure, print, hardware
+            lambda place, prepared: WorldWithDocker(Setting(4), place, prepared, {}),
+            partial(run_measurement, measure),
+            print,
+            hardware,
         )
     except LabError as error:
         print(error, file=sys.stderr)
