@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.links import describe_taken_name, find_app_link
+from picluster.core.texts.links import find_app_link
 
 
 def describe_app_addresses(snapshot: ClusterSnapshot, services: Sequence[Service], updated: Sequence[str]) -> Iterator[str]:
@@ -19,7 +19,6 @@ def describe_app_addresses(snapshot: ClusterSnapshot, services: Sequence[Service
         )
         if address := find_app_link(snapshot, app) or next(open_ports, ""):
             yield f"{app} is at {address}"
-        yield from (f"! {describe_taken_name(name)}" for name in snapshot.local_names if name.taken_by and name.app == app)
 
 
 def _join_port(address: str, port: int) -> str:

@@ -40,7 +40,7 @@ from picluster.services.rehearsals.waiting import format_takeover_lines, list_ta
 from picluster.services.updates.requests import IsAtWork
 from picluster.services.updates.rollout import ANSWER_S
 from picluster.sites.acme.waiting import wait_for_public_certificates
-from picluster.sites.settings import Sites
+from picluster.sites.name_report import describe_site_links, list_name_warnings
 
 SETTLING_S = 1.0
 RECORDS_S = 60.0
@@ -109,13 +109,17 @@ class Verification:
         self._end_progress(node)
         addresses = snapshot.addresses if (snapshot := take_snapshot()) else ()
         holders = {floating.name: floating.holder for floating in addresses if floating.holder}
-        pages = "\n".join(describe_app_addresses(snapshot, services, updated)) if snapshot else ""
+        targets = {change.target for node_plan in plan.nodes for change in node_plan.changes}
+        changed = [service for service in services if ChangeTarget(TargetKind.UNIT, service.unit) in targets]
+        app_lines = list(describe_app_addresses(snapshot, services, updated)) if snapshot else []
+        site_links = "" if silent else describe_site_links(self._inventory, snapshot, changed if app_lines else services)
+        minor_failures = (self._explain_silent_service(service) for service in silent if service.is_minor)
         return replace(
             report,
             standing=replace(report.standing, holders={**report.standing.holders, **holders}),
             troubles=(*(self._explain_silent_service(service) for service in silent if not service.is_minor), *uncertified),
-            warnings=tuple(self._explain_silent_service(service) for service in silent if service.is_minor),
-            page=pages or ("" if silent else self._describe_page(services)),
+            warnings=(*minor_failures, *list_name_warnings(snapshot, changed)),
+            page="\n".join(dict.fromkeys((*site_links.splitlines(), *app_lines))),
         )
 
     def await_answers(self, services: Sequence[Service], informant: str) -> list[str]:
@@ -127,11 +131,6 @@ class Verification:
         )
         self._end_progress(informant)
         return [self._explain_silent_service(service) for service in silent if not service.is_minor]
-
-    def _describe_page(self, services: Sequence[Service]) -> str:
-        sites = self._inventory.setting(Sites)
-        site = sites.bare_site if sites and any(service.answers_at for service in services) else None
-        return f"{site.key} is at {site.url}" if site else ""
 
     def await_records(self, report: Report, fetch_unrecorded: Callable[[], Mapping[str, Sequence[str]]]) -> Report:
         """Wait until each voter knows which replicas of the running services are current. Until then, one dead Pi could keep

@@ -34,5 +34,4 @@ def test_a_name_that_another_device_has_is_not_the_address():
     [line] = describe_app_addresses(replace(SNAPSHOT, local_names=(name,)), SERVICES, ["wiki"])
     assert line == "wiki is at http://wiki.local:3000/"
     taken = replace(SNAPSHOT, local_names=(replace(name, taken_by="192.0.2.9"),))
-    line, warning = describe_app_addresses(taken, SERVICES, ["wiki"])
-    assert (line, "192.0.2.9" in warning) == ("wiki is at http://192.0.2.50:3000/", True)
+    assert list(describe_app_addresses(taken, SERVICES, ["wiki"])) == ["wiki is at http://192.0.2.50:3000/"]
