@@ -24,6 +24,7 @@ from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.inventory.apps import services_named
 from picluster.inventory.groups import ServiceGroup, group_of
+from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.stored import StoredInventory
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.commands.chosen_nodes import open_inventory
@@ -311,7 +312,7 @@ def _describe_rollback(previous: LastUpdate, group: ServiceGroup, *, keeps_data:
         if unlisted_count := count - len(previous.newest):
             yield f"    and {unlisted_count} more"
         if others:
-            yield f"this includes the data of {' and '.join(others)}"
+            yield f"this includes the data of {join_with_and(others)}"
 
 
 def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node: str, previous: LastUpdate) -> str:
@@ -323,6 +324,8 @@ def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node:
     are_pinned = [
         images.pin_earlier_image(references.get(name, ""), image_id, facts) for name, image_id in previous.images.items()
     ]
+    if any(is_built_image(references.get(name, "")) for name in previous.images):
+        return "undo the change in the source too, or the next picluster up reapplies it"
     if are_pinned and all(are_pinned) and not previous.has_files:
         return "picluster up keeps the earlier image until the next picluster services update"
     return "undo the change in the inventory too, or the next picluster up reapplies it"

@@ -41,4 +41,4 @@ class LastUpdate:
     written: int = 0
     """How many files of the data were written since the update."""
     newest: tuple[str, ...] = ()
-    """The paths of the few files that were written last."""
+    """The paths of the few files that were written last, those in mounts first."""

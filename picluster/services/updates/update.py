@@ -8,6 +8,7 @@ from dataclasses import field, replace
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.groups import ServiceGroup, sort_by_start_order
+from picluster.inventory.images.builds import is_built_image
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
@@ -151,7 +152,8 @@ class Update:
         if self.reloads or (self.compose_app and not restarted.outside):
             return
         names = _join_names(self.changed)
-        if others := _join_names(service for service in self.restarted_services if service not in self.changed):
+        bound = add_network_users([service.name for service in self.changed], self.group.services)
+        if others := _join_names(service for service in self.restarted_services if service.name not in bound):
             yield f"the update of {names} also restarts {others}, so that all their data can be rolled back if it fails"
         if restarted.outside:
             reason = "which keeps running" if self.untouched_services else "which does not move with it"
@@ -171,7 +173,12 @@ class Update:
         absent = sorted({node for volume in group.volumes if volume.is_copied for node in volume.nodes} - {*ready})
         rehearses = context.rehearses and not self.only_changes_settings
         context.rollout.update(group, offers, outcome, rehearses=rehearses, at_once=self._can_begin_at_once())
-        if outcome.is_undone and self._pin_old_images(context, outcome, facts):
+        are_pinned = outcome.is_undone and self._pin_old_images(context, outcome, facts)
+        if outcome.is_undone and any(
+            isinstance(step, LoadImage) and is_built_image(step.reference) for step in self.list_steps()
+        ):
+            outcome.notes.append("the source still has the change, so the next picluster up tries it again")
+        elif are_pinned:
             outcome.notes.append("picluster up keeps the earlier image until the next picluster services update")
         elif outcome.is_undone:
             outcome.notes.append("the inventory still has the change, so the next picluster up tries it again")

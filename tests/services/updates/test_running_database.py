@@ -99,6 +99,7 @@ def test_the_plan_names_what_a_new_image_restarts(text, new_images, restarted, t
 def test_new_settings_also_restart_a_container_in_the_same_network():
     said, restarted = deploy(VOLUMES + DB + SIDECAR + WEB, edit=COLOUR)
     assert list_announced_restarts(said) == restarted == {"web", "side"}
+    assert "so that all their data" not in said
 
 
 def test_the_plan_names_containers_that_do_not_run_now():

@@ -14,6 +14,7 @@ from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import Version
+from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.updates.items import ImageItem, is_owner_file
 from picluster.services.updates.last_update import LastUpdate
 from picluster.services.updates.node_paths import FAILED, SKIPPED
@@ -136,6 +137,7 @@ def _summarize_last_update(files: UpdateFiles, services: Sequence[str]) -> LastU
     old = update.version_before or Version()
     since_s = update.proven_s or new.number
     written_files = [name for volume, _ in saved if since_s for name in list_files_written_since(volume.path, since_s)]
+    written_files.sort(key=lambda name: f"/{LAYER_FOLDERS}/" in name)  # the owner knows the mounted files best
     return LastUpdate(
         id=update.id,
         name=update.name,
