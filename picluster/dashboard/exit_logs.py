@@ -6,6 +6,7 @@ Heartbeats are not encrypted and carry no log lines, so `picluster services logs
 from __future__ import annotations
 
 from picluster.core.model.services import Exit
+from picluster.core.texts.exits import describe_exit
 from picluster.dashboard.actions import ChildCommand, CommandStarter
 
 LINE_COUNT = 10
@@ -50,6 +51,8 @@ class ExitLogs:
             command.interrupt()
         if command.code is not None:
             lines = NEEDS_AN_ANSWER if self._has_asked_user else tuple(command.output_lines())
+            if lines and lines[0].startswith(f"{self._asked.service} {describe_exit(self._asked)} on "):
+                lines = lines[1:]  # the page has that line already
             self._lines[self._asked.service] = self._asked.at_s, lines or ("it wrote nothing",)
             self._command = None
 

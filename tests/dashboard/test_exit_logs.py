@@ -29,7 +29,9 @@ def wait_for(logs, ending, lines):
 
 
 def test_each_exit_is_read_once_and_only_while_it_is_shown():
-    opened, started = open_logs("import sys; print(sys.argv[3])", "print('second')", "")
+    opened, started = open_logs(
+        "import sys; print(sys.argv[3])", "print('wiki-web exited with code 3 on pi1, 1 s ago'); print('second')", ""
+    )
     with opened as logs:
         assert (logs.read_lines(None), started) == ((), [])
         assert logs.read_lines(CRASH) == WAITING
