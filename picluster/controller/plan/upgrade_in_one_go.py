@@ -25,7 +25,7 @@ from picluster.controller.edits.requests import HoldUnits
 from picluster.controller.plan.local_layers import list_local_layers
 from picluster.controller.plan.up import STEPS_S, Survey
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME, Service
+from picluster.core.model.services import FIRST_COPIES, ORDERS_DIR, ORDERS_FILE_NAME, Service
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.groups import sort_by_start_order
@@ -42,7 +42,6 @@ from picluster.provision.plan import Change
 from picluster.provision.steps import InstallPackages
 from picluster.provision.versions import PartKind
 from picluster.services.install.service_resources import ORDERS, get_installed_entries, unit_entry
-from picluster.volumes.daemon.first_copy import FIRST_COPIES
 
 DAEMONS = ("picluster-notifier", "picluster-companion", "picluster", "picluster-executor", "picluster-volumes")
 """In the order in which they stop."""

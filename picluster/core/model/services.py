@@ -441,5 +441,7 @@ service may be started, by the clock of /proc/uptime in hundredths of a second."
 ORDERS_FILE_NAME = "service-orders"
 """A file in the agent's run directory: the ID of the boot, then a line `NUMBER stopped|started NAME` for each service that a
 user stopped or started."""
+FIRST_COPIES = "/var/lib/picluster/first-copies"
+"""Has an empty file for each volume whose services have stopped here for `picluster upgrade`, and left their layers."""
 ORDERS_DIR = "/var/lib/picluster-orders"
 """The directory whose file `ORDERS_FILE_NAME` has the orders that still count after a boot."""

@@ -19,6 +19,7 @@ from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.containers import Volume, copies_note_name, derive_mirror_number
 from picluster.core.model.events import LAST_SECONDS
 from picluster.core.model.executor_messages import SendData
+from picluster.core.model.services import FIRST_COPIES
 from picluster.core.model.volume_notes import SOCKET, closing_note_name, opening_note_name
 from picluster.core.portable.clock import reload_time_zone
 from picluster.core.portable.line_writer import LineWriter
@@ -34,7 +35,6 @@ from picluster.volumes import requests
 from picluster.volumes.daemon.agent_reports import AgentReports
 from picluster.volumes.daemon.daemon import POLL_INTERVAL_S, Replicator
 from picluster.volumes.daemon.endpoints import PORT_OFFSET, Endpoint, Endpoints
-from picluster.volumes.daemon.first_copy import FIRST_COPIES
 from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.last_changes import SILENCE_S
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison

@@ -12,9 +12,6 @@ from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import AskBlank, Blank
 
-FIRST_COPIES = "/var/lib/picluster/first-copies"
-"""Has an empty file for each volume whose services have stopped here for `picluster upgrade`, and left their layers."""
-
 
 class FirstCopy:
     def __init__(self, node: LocalNode, record: MajorityRecord) -> None:
