@@ -67,7 +67,7 @@ COMPOSE_WORDS = {
     "exec": "run a command or a shell in an app's container",
     "cp": "copy files to or from an app's container",
     "update": "look for newer images of your apps; `up` installs them",
-    "rollback": "undo an app's last update, data included",
+    "rollback": "undo an app's last update, with or without data",
 }
 """Parts of `services` that work without that word, with their help lines."""
 EVERYDAY = {

@@ -142,6 +142,7 @@ COVERED = {
     "services/test_system_update": "power",
     "services/test_updates": "services/updates",
     "services/test_volumes": "volumes",
+    "updates/test_deployments": "services/updates services/commands volumes",
 }
 """Folders below picluster/, by the file below tests/machines/. Other stories cover the package that their folder mirrors."""
 ELSEWHERE = {"service_recipes": "inventory/services/", "portable": "picluster/core/portable/"}
