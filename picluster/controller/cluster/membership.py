@@ -12,15 +12,16 @@ is enough, since each majority of the older epoch contains one of these, and it 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.controller.cluster.config_push import ConfigPusher, Electorate, PushedFiles, PushResult
 from picluster.controller.cluster.installed_inventory import InstalledServices
+from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import is_majority
 from picluster.core.measures import NS_PER_MS
-from picluster.core.model.inventory import Configuration, Inventory, Node, Role
+from picluster.core.model.inventory import MOST_VOTERS, Configuration, Inventory, Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import InventoryError, Mistake, ProvisionError
@@ -29,6 +30,7 @@ from picluster.inventory import load
 from picluster.inventory.editing import add_node_to_inventory, remove_node_from_inventory, set_voters_in_inventory
 from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.toml.editor import Setting, TomlEditor
+from picluster.inventory.toml.positions import KeyPath
 from picluster.provision.nodes.pool import Outcome
 
 UNFINISHED_ADVICE = "The step has not finished. Bring these nodes back online, then run this again to resume"
@@ -112,6 +114,13 @@ class Membership:
             self._require_majorities(electorates, UNFINISHED_ADVICE)
             self.wait_for_lease_expiry(max(longest_lease_ms(edition.configuration) for edition in (before, after)))
 
+    def write_inventory(self, text: str) -> None:
+        """Write an edit that only the plan of `up` may bring to the nodes. It must leave the voters as they are."""
+        if text != self.edition.text:
+            edition = InventoryEdition(text, load(text, self._source))
+            self._write(text)
+            self.edition = edition
+
     def _push_inventory(self, stage: str) -> Mapping[str, Outcome[PushResult]]:
         """Push the inventory and the key to all nodes but the silenced ones, note which have missed it, and return the
         outcome by node."""
@@ -175,9 +184,21 @@ class Membership:
             set_voters_in_inventory(self.edition.text, self._source, tuple(voter for voter in voters if voter != name))
         )
 
+    def pass_vote(self, name: str, heir: str) -> None:
+        """Give the node's vote to `heir`. A witness keeps its own until it is removed."""
+        for text in list_vote_steps(self.edition.text, self._source, name, heir):
+            self.commit_inventory(text)
+
     def remove_node(self, name: str) -> None:
-        """Remove the node from the inventory, and push that to the others. Its agent must have been stopped."""
-        self.commit_inventory(remove_node_from_inventory(self.edition.text, self._source, name))
+        """Remove the node from the inventory, and push that to the others. Its agent must have been stopped.
+
+        If that takes it from volumes which are on all nodes by default, the push is left to the plan of `up`.
+        """
+        text = remove_node_from_inventory(self.edition.text, self._source, name)
+        if find_service_needing_up(self.edition.inventory, load(text, self._source)):
+            self.write_inventory(text)
+        else:
+            self.commit_inventory(text)
 
     def forget_board(self, name: str) -> None:
         """Remove the serial number and MAC of the node's board, so that another board can replace it."""
@@ -190,13 +211,18 @@ class Membership:
             raise ProvisionError(f"there is no node {name} in {self._source}, the file that the agents use")
         return node
 
-    def require_removable(self, name: str) -> None:
-        """Raise PiclusterError if the inventory, or that of the Pis, needs the node, such as for an app's data."""
-        text = self.edition.text
+    def preview_removal(
+        self, text: str, name: str, vote_heir: str = "", edited: frozenset[KeyPath] = frozenset()
+    ) -> Inventory:
+        """Return what the Pis would run if the node were removed from `text`, an edit of the inventory's sections
+        `edited`. Raises PiclusterError if that, or the inventory of the Pis, needs the node."""
         configuration = self.edition.configuration
-        if configuration.tie_breaker and name in configuration.voters:
+        if vote_heir:
+            *_, text = list_vote_steps(text, self._source, name, vote_heir)
+        elif configuration.tie_breaker and name in configuration.voters:
             text = remove_tie_breaker(text, self._source)
-        self.installed.merge_into(*load_for_nodes(remove_node_from_inventory(text, self._source, name), self._source))
+        text = remove_node_from_inventory(text, self._source, name)
+        return replace(self.installed, edited=edited).merge_into(*load_for_nodes(text, self._source))[0]
 
     def is_running(self, name: str) -> bool:
         """Tell whether the node's agent ran with the file after the last push."""
@@ -215,6 +241,29 @@ def is_final(confirmed: Collection[str], electorates: Iterable[Electorate]) -> b
 
 
 # ── edits of the inventory ──────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def list_vote_steps(text: str, source: str, name: str, heir: str) -> Iterator[str]:
+    """Yield the inventory of each epoch on the way from the voter `name` to the voter `heir`.
+
+    The heir comes first if there is room for it: the voters then survive as many failures as before, and the next run of an
+    interrupted command finds only a vote to revoke. A gateway that broke ties does so again at the end.
+    """
+    inventory = load(text, source)
+    voters = inventory.configuration.voters
+    others = tuple(voter for voter in voters if voter != name)
+    if inventory.configuration.tie_breaker:
+        yield (text := remove_tie_breaker(text, source))
+    if any(node.name == name and node.role is Role.WITNESS for node in inventory.nodes):
+        yield set_voters_in_inventory(text, source, (*voters, heir))
+        return
+    for step in ((*voters, heir) if len(voters) < MOST_VOTERS else others, (*others, heir)):
+        yield (text := set_voters_in_inventory(text, source, step))
+    if inventory.configuration.tie_breaker:
+        editor = TomlEditor(text)
+        editor.set(("quorum", "two_node"), '"gateway"')
+        editor.set(("cluster", "epoch"), str(load(text, source).configuration.epoch + 1))
+        yield editor.text
 
 
 def remove_board_identity(text: str, source: str, name: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -58,10 +58,10 @@ class MembershipEditor:
         is_known = not nodes or any(holdings.inventory and holdings.inventory.node(name) for holdings in nodes)
         return is_known and self.session.inventory.node(name) is not None
 
-    def apply_plan(self, settings: UpSettings, *, is_quiet: bool = False) -> Report | None:
+    def apply_plan(self, settings: UpSettings, *, is_quiet: bool = False, is_step: bool = False) -> Report | None:
         """Bring all nodes up to date with the change of members. Returns None if the user declines."""
         settings = replace(settings, installed=self.members.installed)
-        return apply_final_plan(self.session, settings, with_edits=self.with_edits, is_quiet=is_quiet)
+        return apply_final_plan(self.session, settings, with_edits=self.with_edits, is_quiet=is_quiet, is_step=is_step)
 
     def relist_backups(self, report: Report) -> None:
         """Correct the nodes' records of backups, since a new card knows of none."""
@@ -168,9 +168,12 @@ class MembershipEditor:
 
 
 @contextmanager
-def open_membership_editor(inventory_path: Path, newcomer: str = "") -> Iterator[MembershipEditor]:
+def open_membership_editor(
+    inventory_path: Path, newcomer: str = "", *, gone: Container[str] = ()
+) -> Iterator[MembershipEditor]:
     """Yield an editor of the cluster's members, with one SSH session for all steps, so that a password is asked for once.
-    The progress display also shows `newcomer`, which need not be in the inventory yet.
+    The progress display also shows `newcomer`, which need not be in the inventory yet. The `gone` nodes are never
+    contacted.
 
     The editor's steps rewrite the inventory.
     """
@@ -181,7 +184,7 @@ def open_membership_editor(inventory_path: Path, newcomer: str = "") -> Iterator
     def write_inventory(text: str) -> None:
         replace_file(inventory_path, read_document(inventory_path).encode(text))
 
-    with open_session(inventory_path, inventory, choose_watcher(watched_nodes)) as session:
+    with open_session(inventory_path, inventory, choose_watcher(watched_nodes), gone) as session:
         dispatch = ConfigPusher(session.pool, identify_controller(), guard=partial(guard_push, session))
         key = session.secrets.read_cluster_key()
         yield MembershipEditor(

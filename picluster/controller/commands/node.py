@@ -2,7 +2,7 @@
 
     picluster node add pi4 --address 192.168.1.24      add it to the inventory and set it up
     picluster node add pi4 --voter                     make it a voter, even if it is already in the inventory
-    picluster node remove pi3 --reset                  take it out of the cluster and uninstall picluster there
+    picluster node remove pi3 --reset                  move its apps, data and vote away, and uninstall picluster
     picluster node replace pi2                         stop it, write a new card, and set up the new pi2
 
 It edits the inventory, keeps its comments, and updates all nodes. Your other edits wait for `picluster up`.
@@ -26,10 +26,10 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "remove",
-        "move a node's addresses elsewhere and remove it from the cluster",
+        "move a node's apps, replicas, backups and vote to the other nodes, and remove it",
         "picluster.controller.cluster.commands.node_remove",
         "    picluster node remove pi3 --reset    remove pi3 and uninstall picluster from it\n"
-        "    picluster node remove pi3 --gone     remove a Pi that is permanently off\n\n"
+        "    picluster node remove pi3 --gone     remove a Pi that is permanently off, and rebuild its replicas\n\n"
         "After an interruption, run the command again. See docs/guides/nodes.md.",
     ),
     Subcommand(

@@ -182,15 +182,39 @@ def test_a_voter_goes_in_one_step_and_then_leaves_the_inventory() -> None:
 @pytest.mark.parametrize("text", [TWO, THREE], ids=["with a tie breaker", "three voters"])
 def test_the_check_before_a_removal_accepts_a_voter_and_writes_nothing(text: str) -> None:
     prompts = Prompts(text)
-    prompts.run().require_removable("pi2")
+    prompts.run().preview_removal(text, "pi2")
     assert prompts.text == text
 
 
 def test_the_check_before_a_removal_refuses_a_node_with_a_copy_of_a_volume() -> None:
     members = Prompts(App(nodes=("pi1", "pi2")).text).run()
-    members.require_removable("pi3")
+    members.preview_removal(members.edition.text, "pi3")
     with pytest.raises(InventoryError, match="pi2 stores the data of data"):
-        members.require_removable("pi2")
+        members.preview_removal(members.edition.text, "pi2")
+
+
+def with_spare(count: int, quorum: str = "") -> str:
+    names = [f"pi{number}" for number in range(1, count + 1)]
+    head = f'[network]\ngateway = "192.0.2.1"\n[quorum]\nvoters = {names}\n{quorum}'
+    return written(*names, "spare", head=head)
+
+
+@pytest.mark.parametrize(
+    ("text", "away"),
+    [(with_spare(count), ()) for count in (1, 3, 7)]
+    + [(with_spare(3), ("pi1",)), (with_spare(2, 'two_node = "gateway"'), ())],
+    ids=["one voter", "three", "the most", "a dead one", "a tie breaker"],
+)
+def test_a_vote_that_is_passed_on_leaves_as_many_votes(text: str, away: tuple[str, ...]) -> None:
+    prompts = Prompts(text, *away)
+    members = prompts.run()
+    expected = members.edition.electorate - {"pi1"} | {"spare"}
+    assert members.preview_removal(text, "pi1", "spare").configuration.electorate == expected
+    members.finish_interrupted_step()
+    members.pass_vote("pi1", "spare")
+    running = [one for name, one in prompts.agents.machines.items() if name not in away]
+    assert {one.inventory and one.inventory.configuration.electorate for one in running} == {expected}
+    assert not any("refused" in one.done for one in running)
 
 
 def test_a_dead_voter_goes_where_a_majority_is_left() -> None:

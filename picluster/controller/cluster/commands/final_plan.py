@@ -18,12 +18,20 @@ from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
+from picluster.controller.plan.up import Survey
 from picluster.core.console.dialogue import show_message
+from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
 from picluster.provision.nodes.calls import send_quietly
+
+
+class _StepRun(UpRun):
+    def _show_plan(self, inventory: Inventory, survey: Survey) -> None:
+        if survey.plan.refusals:
+            super()._show_plan(inventory, survey)
 
 
 def fetch_set_up_nodes(session: Session) -> list[Holdings]:
@@ -43,22 +51,29 @@ def find_applied_settings(session: Session, nodes: Collection[Holdings]) -> Inst
 
 
 def apply_final_plan(
-    session: Session, settings: UpSettings, *, with_edits: bool = False, own: Collection[str] = (), is_quiet: bool = False
+    session: Session,
+    settings: UpSettings,
+    *,
+    with_edits: bool = False,
+    own: Collection[str] = (),
+    is_quiet: bool = False,
+    is_step: bool = False,
 ) -> Report | None:
     """Plan all nodes, ask for confirmation, apply the plan, and print the result. Returns None if the user declines.
 
     `settings.installed` has the settings that the Pis run with. Unless `with_edits` is set, services also keep their
-    files, images, and all secrets but those in `own`. With `is_quiet`, a result without news is not printed.
+    files, images, and all secrets but those in `own`. With `is_quiet`, a result without news is not printed. A plan
+    that `is_step` of a larger one, which the user has agreed to, is printed only if it fails.
     """
     session = replace(session, inventory=read_inventory(session.path))
     files = InstalledFiles() if with_edits else fetch_deployed_files(session, settings.installed, own=own)
-    up_run = UpRun(session, replace(settings, installed_files=files, may_add_sites=with_edits))
-    up_round = up_run.plan_and_apply(())
+    up_run = (_StepRun if is_step else UpRun)(session, replace(settings, installed_files=files, may_add_sites=with_edits))
+    up_round = up_run.plan_and_apply(settings.limit)
     if up_round.report is None:
         show_message("✗ the Pis do not have all of this change yet. To finish it, run: picluster up")
         return None
     report = finish_address_returns(session, up_run, up_round.plan, up_round.report)
-    if is_quiet and not (report.changed or report.exit_code):
+    if (is_quiet and not (report.changed or report.exit_code)) or (is_step and is_complete(report)):
         return report
     up_run.print_result(up_round.plan, report)
     if waiting := (*settings.installed.list_waiting_sections(), *files.apps):

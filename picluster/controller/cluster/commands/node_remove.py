@@ -13,10 +13,16 @@ from picluster.controller.cluster.commands.node_set_up import (
     forget_host_key,
     warn_of_even_voters,
 )
-from picluster.controller.commands.membership_editor import open_membership_editor
+from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
+from picluster.controller.emptying.commands.procedure import Emptying
+from picluster.controller.emptying.commands.survey import survey_cluster
+from picluster.controller.emptying.edits import read_notes
+from picluster.controller.emptying.plan import plan_emptying, predict_replicas
 from picluster.controller.plan.commands.up_settings import UpSettings
+from picluster.controller.protection.commands.backup_move import plan_backup_move
+from picluster.controller.protection.costs import describe_costs, list_costs
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_message
+from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message
 from picluster.core.console.options import Completion, flag, word
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory
@@ -39,39 +45,37 @@ def run_remove(options: RemoveOptions) -> int:
 
 
 def remove_node(path: Path, options: RemoveOptions) -> int:
-    """Ask for confirmation, move the node's addresses away, revoke its vote, stop all that it runs, delete its
-    secrets, take it out of the inventory, and update the other nodes. Returns the exit code."""
+    """Show the plan and ask for confirmation. Then hand over all that the node has, stop it, delete its secrets, take it out
+    of the inventory, and update the other nodes. Returns the exit code."""
     name = options.node
     reset = options.reset
     if read_for_nodes(path)[0].node(name) is None:
         raise PiclusterError(f"there is no node {name} in {path}. If its removal was interrupted, run: picluster up")
-    with open_membership_editor(path) as editor:
+    with open_membership_editor(path, gone=[name] if options.gone else []) as editor:
+        members = editor.members
         editor.keep_applied_settings(name, with_edits=options.with_edits)
         if options.gone:
-            editor.members.count_as_silent(name)
-        editor.members.finish_interrupted_step()
-        node = editor.members.require_node(name)
-        editor.members.require_removable(name)
-        if reset and (floating := find_given_up_address(editor.session.inventory, name)):
-            undo = f"picluster float {floating.address} --undo"
-            raise PiclusterError(
-                f"{name}'s former address {floating.address} now floats. Undo that first ({undo}), or omit --reset"
-            )
-        editor.session.watcher.clear_display()
+            members.count_as_silent(name)
+        if not read_notes(members.edition.text, name):  # else the votes are settled, and only `up` can finish the step
+            members.finish_interrupted_step()
+        node = members.require_node(name)
+        emptying = show_plan(editor, options)
         is_agreed = confirm(f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}?", yes=options.yes)
         if not is_agreed or (
             reset and not confirm_own_machine(editor.session.inventory, [name], options.own_machine, "clean")
         ):
             show_message(NOTHING_DONE)
             return 0
+        emptying.carry_out()
         is_reached = not options.gone and editor.hand_over(node)
-        editor.members.revoke_vote(name)
+        members.revoke_vote(name)
         if is_reached:
             editor.stop_or_uninstall(node, clean=reset)
         is_forgotten = editor.forget_in_slurm(name)
-        editor.members.remove_node(name)
+        members.remove_node(name)
         forget_host_key(path, name)
-        report = editor.apply_plan(UpSettings(yes=options.yes, wheels=options.wheels))
+        report = editor.apply_plan(emptying.settings)
+        emptying.await_records()
     if is_reached:
         show_message(f"✓ {name} was removed, and the cluster's keys were deleted from it. Its data is still on it")
     else:
@@ -81,6 +85,33 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
     is_key_settled = is_reached or offer_key_rotation(path, options, may_ask=is_complete(report))
     warn_of_even_voters(path)
     return 0 if is_complete(report) and is_forgotten and is_key_settled and (is_reached or not reset) else 1
+
+
+def show_plan(editor: MembershipEditor, options: RemoveOptions) -> Emptying:
+    """Print what goes where, and what protection that costs. Raises PiclusterError with all that cannot move."""
+    name = options.node
+    situation = survey_cluster(editor.session, editor.members, name, is_gone=options.gone)
+    plan = plan_emptying(situation)
+    obstacles = [*plan.obstacles]
+    backups = None
+    if situation.inventory.backup and situation.inventory.backup.node == name:
+        backups = plan_backup_move(editor.session.pool, predict_replicas(situation, plan), name)
+    if backups and backups.obstacle and (name in situation.reached or not backups.target):
+        obstacles.append(f"the backups cannot be copied: {backups.obstacle}. Fix that, or set another `to` in [backup]")
+    if options.reset and (floating := find_given_up_address(editor.session.inventory, name)):
+        undo = f"picluster float {floating.address} --undo"
+        obstacles.append(f"its former address {floating.address} now floats. Undo that first ({undo}), or omit --reset")
+    editor.session.watcher.clear_display()
+    if obstacles:
+        raise PiclusterError("\n  ".join([f"{name} cannot be removed yet, so nothing was changed:", *obstacles]))
+    # The owner's edits are not in this plan, so they get a question of their own.
+    settings = UpSettings(yes=options.yes or not options.with_edits, wheels=options.wheels)
+    emptying = Emptying(editor, situation, plan, backups, settings)
+    dead = [other for other in situation.inventory.node_names if situation.snapshot and not situation.is_alive(other)]
+    costs = list_costs(situation.running, emptying.preview(), dead=dead, moves_backups=emptying.keeps_backups)
+    lines = [*plan.lines, *([backups.describe()] if backups else [])]
+    show_lines(*([f"Before {name} leaves:"] if lines else []), *(f"  {line}" for line in lines), *describe_costs(costs))
+    return emptying
 
 
 def offer_key_rotation(path: Path, options: RemoveOptions, *, may_ask: bool) -> bool:

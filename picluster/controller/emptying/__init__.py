@@ -1,0 +1,1 @@
+"""Hands what a node has for the cluster to the other nodes, before `picluster node remove` takes it out."""

@@ -1,0 +1,1 @@
+"""Surveys the nodes, and carries out the plan."""
