@@ -16,10 +16,12 @@ from picluster.controller.cluster.commands.node_set_up import (
 )
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.plan.commands.up_settings import UpSettings
+from picluster.core.balance import BALANCE_COMMAND
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import confirm, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, flag, option, word
-from picluster.core.model.inventory import Role
+from picluster.core.model.inventory import Inventory, Role
+from picluster.core.model.services import RunMode
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_for_nodes
@@ -79,7 +81,25 @@ def add_node(path: Path, options: AddOptions) -> int:
             show_message(f"✓ {name} now votes. The voters are {join_with_and(editor.members.edition.configuration.voters)}")
         code = judge_newcomer(path, name, report) or conclude_set_up(editor, report)
     warn_of_even_voters(path)
+    if not code:
+        show_lines(*describe_uses(editor.members.edition.inventory, name))
     return code
+
+
+def describe_uses(inventory: Inventory, name: str) -> list[str]:
+    """Return the commands that put a new member to use. There are none once it has data, or while no app could move."""
+    node = inventory.node(name)
+    apps = [service for service in inventory.services if service.run is RunMode.ONCE]
+    has_data = any(name in volume.nodes for service in apps for volume in service.mounted_volumes)
+    if node is None or node.role is Role.WITNESS or has_data:
+        return []
+    uses = (
+        [("move an app there", f"picluster move APP --to {name}"), ("spread all apps evenly", BALANCE_COMMAND)]
+        if apps
+        else []
+    )
+    uses.append(("let it replace another Pi", "picluster node remove OLD"))
+    return [f"{name} is ready. You can now:", *(f"  {f'{use}:':<28}{command}" for use, command in uses)]
 
 
 def warn_of_ignored_settings(editor: MembershipEditor, path: Path, name: str, settings: Mapping[str, Setting]) -> None:

@@ -8,6 +8,7 @@ from picluster.controller.cluster.commands.final_plan import is_complete
 from picluster.controller.commands.membership_editor import MembershipEditor
 from picluster.controller.commands.set_up_options import WheelsOption
 from picluster.controller.plan.report import Report
+from picluster.controller.protection.costs import advise_on_voters
 from picluster.core.console.dialogue import show_message
 from picluster.core.console.options import YesOption, flag
 from picluster.core.system.files import create_file
@@ -62,7 +63,5 @@ def forget_host_key(path: Path, name: str) -> Path:
 
 def warn_of_even_voters(path: Path) -> None:
     """Print a warning if the inventory has an even number of voters and no tie breaker."""
-    configuration = read_for_nodes(path)[0].configuration
-    count = len(configuration.voters)
-    if count % 2 == 0 and not configuration.tie_breaker:
-        show_message(f"{count} voters tolerate no more failures than {count - 1}: add a voter, or remove one")
+    if advice := advise_on_voters(read_for_nodes(path)[0]):
+        show_message(f"! {advice}")
