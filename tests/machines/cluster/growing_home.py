@@ -107,7 +107,8 @@ class Client:
         running = sorted(name for name in self.members if name in stage.world.powered)
         inventory = read_inventory(stage.desk / "home.toml")
         web = str(inventory.configuration.find_address("web").address)
-        self._await("hello", lambda: sorted({str(self.fetch(web, 80, "/name")) for _ in running * 3}), running)
+        if any(service.name == "hello" for service in inventory.services):
+            self._await("hello", lambda: sorted({str(self.fetch(web, 80, "/name")) for _ in running * 3}), running)
         for app, address in self.apps.items():
             self._await(app, lambda address=address: bool(self.fetch(address, 8080, "/starts")), True)
             first_start = self.fetch(address, 8080, "/starts").splitlines()[0]

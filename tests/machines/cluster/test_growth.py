@@ -1,4 +1,5 @@
 """The tutorial's cluster grows to ten Pis, gets a new card, and shrinks to three. A plug is pulled after each step.
+Smaller clusters swap a voter that runs, and one that is dead.
 
 One Pi has ufw, which allows only SSH. The lab writes the cards in place of `image flash`, and the apps are a busybox that
 notes its starts. The Pis run Debian 12, whose Slurm works with this machine's control groups. PICLUSTER_PIS sets the size.
@@ -10,17 +11,22 @@ import os
 import re
 import shutil
 import time
+from contextlib import contextmanager
 
 import pytest
 
+from picluster.inventory.editing import set_failover_timers
+from picluster.inventory.files import read_inventory
+from picluster.inventory.stored import read_installed
 from picluster.lab.booted.hardware import Hardware
 from picluster.lab.booted.root_system import System, ensure_root_system, repository_directory_of
 from picluster.lab.booted.stock_system import PASSWORD, Card
-from tests.machines.cluster.growing_home import DASHBOARD, PATIENCE_S, Client, Owner, list_advice
+from tests.machines.cluster.growing_home import COMMAND_S, DASHBOARD, PATIENCE_S, Client, Owner, list_advice
+from tests.machines.cluster.test_worst_days import BACKUP_ID, logs_after_a_failure
 from tests.machines.portable.test_first_cluster import boot_new_card, list_lines
 from tests.machines.services.test_slurm import SAVED_S, copied_at
 from tests.machines.support.dns_client import DNS
-from tests.machines.support.fresh import PROMPT, YES, fresh
+from tests.machines.support.fresh import PROMPT, YES, fresh, new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
 from tests.machines.support.stage import refused
 from tests.own_network import outside
@@ -53,8 +59,8 @@ class Story:
 
     def follow_the_tutorial(self):
         stage = self.stage
-        new, *flashes, up, watch = map(" ".join, list_lines())
-        assert flashes[0] in " ".join(list_advice(self.owner.types(new, answers=[(r"\]:? $", "")] * 12)))
+        first, *flashes, up, watch = map(" ".join, list_lines())
+        assert flashes[0] in " ".join(list_advice(self.owner.types(first, answers=[(r"\]:? $", "")] * 12)))
         for name in FIRST:
             boot_new_card(stage, name)
         self.boot(*FIRST)
@@ -81,6 +87,7 @@ class Story:
         self.owner.follows(said)
         self.client.apps |= APPS
         self.await_slurms_replica()
+        self.owner.types("backup")
 
     def add_slurm(self):
         said = self.owner.types("services add slurm --yes --set address=10.77.0.81 --set nodes=pi1,pi2")
@@ -119,7 +126,7 @@ class Story:
         assert len(set(holders)) == len(holders), f"each has a Pi of its own: {holders}"
 
     def replace_a_dead_pi(self, name):
-        """An app that is added meanwhile waits, and the plan's advice starts it."""
+        """An app that is added meanwhile waits, and the plan's advice starts it. The backups were on that Pi."""
         stage = self.stage
         stage.world.cut(name)
         self.client.check()
@@ -134,19 +141,13 @@ class Story:
 
         self.owner.changes(f"node replace {name} --yes --wait 10m", answers=[(f"image flash {name}", insert_card)])
         self.client.apps["diary"] = "10.77.0.63"
+        self.owner.types("backup --new-repository")
 
     def remove_nodes(self, *names):
         for name in names:
             self.remove_node(name)
 
     def remove_node(self, name):
-        """First the Pi leaves the apps' `nodes`, as in the guide. `up` says how to move an app that runs there."""
-        path = self.stage.desk / "home.toml"
-        if (text := re.sub(rf'(?m)^(nodes = .*), "{name}"', r"\1", path.read_text())) != path.read_text():
-            path.write_text(text)
-            for line in list_advice(self.owner.types("up", codes=(0, 2)).partition("Next:")[0]):
-                self.owner.types(line)
-            self.owner.changes("up")
         self.owner.changes(f"node remove {name}")
         self.client.members.remove(name)
         assert self.stage.pi(name).run("pgrep", "haproxy|dnsmasq|slurmd|conmon|picluster", check=False) == ""
@@ -206,3 +207,123 @@ def test_the_tutorials_cluster_grows_and_shrinks(stage):
         story = Story(stage)
         for step in list_steps(story):
             step()
+
+
+class Swap(Story):
+    """Three Pis with apps, without the recipes. pi3 runs the apps, and has the backups."""
+
+    def found(self, **apps):
+        """`apps` has the nodes of each app."""
+        stage = self.stage
+        new(stage, names=FIRST)
+        put_cards_in(stage, *FIRST)
+        self.edit(lambda text: set_failover_timers(text, "home.toml", {"lease_ms": 4_000}) + '\n[backup]\nto = "pi3"\n')
+        for number, (app, nodes) in enumerate(apps.items(), 61):
+            self.client.apps[app] = f"10.77.0.{number}"
+            self.add_app(app, self.client.apps[app], nodes)
+
+    def edit(self, change):
+        path = self.stage.desk / "home.toml"
+        path.write_text(change(path.read_text()))
+
+    def add_spare(self, name):
+        stage = self.stage
+        stage.world.flash(name, Card(sudo_asks=False))
+        self.boot(name)
+        answers = [(YES, "y"), (YES, "y"), (PROMPT, PASSWORD), *[(YES, "y")] * 3]
+        assert "node remove OLD" in self.owner.types(
+            f"node add {name} --address {stage.world.address(name)}", answers=answers
+        )
+        self.client.members.append(name)
+
+    def read_inventory(self):
+        return read_inventory(self.stage.desk / "home.toml")
+
+    def read_starts(self, app):
+        self.client.check()
+        return self.client.fetch(self.client.apps[app], 8080, "/starts").splitlines()
+
+    def kill_removal(self, name):
+        """The controller dies while the Pis get the new replicas: some have that edit, and others may not."""
+
+        def has_edit():
+            inventory = read_installed(self.stage.pi("pi1").run("cat", "/etc/picluster/cluster.toml"))
+            return any("pi4" in volume.nodes for service in inventory.services for volume in service.volumes)
+
+        with self.stage.begun("node", "remove", name, "--yes") as removal:
+            self.stage.until(lambda: removal.poll() is not None or has_edit(), "pi1 has the edit", COMMAND_S)
+            has_ended = removal.poll() is not None
+            removal.kill()
+            self.owner.note(f"node remove {name} is killed:\n{removal.stdout.read()}")
+        assert not has_ended
+
+    def check_swapped(self, old, heir):
+        self.client.members.remove(old)
+        inventory = self.read_inventory()
+        assert inventory.node_names == inventory.configuration.voters == tuple(self.client.members)
+        assert heir in next(service for service in inventory.services if service.app == "notes").volumes[0].nodes
+        assert old not in (self.stage.desk / "home.toml").read_text().partition("[nodes.")[2]
+        self.client.check()
+
+
+@contextmanager
+def swapping(stage):
+    images = Images()
+    images.add("plain:1", "1")
+    with serving(images, stage.world.controller), logs_after_a_failure(stage):
+        yield Swap(stage)
+
+
+@pytest.mark.rare
+@fresh(4, powered=False, prepared=True, most_s=1_800.0)
+def test_a_voter_with_apps_and_the_backups_is_swapped(stage):
+    with swapping(stage) as story:
+        owner = story.owner
+        story.found(notes="pi3,pi1", diary="pi3")
+        story.edit(lambda text: re.sub(r'(?s)(\[apps.diary].*?keep = )"[^"]*"', r'\1"here"', text))
+        owner.types("up --yes")
+        backed_up = story.read_starts("notes")
+        owner.types("backup")
+        version = re.search(BACKUP_ID, owner.types("backup notes --list"))[0]
+
+        story.add_spare("pi4")
+        story.kill_removal("pi3")
+        story.client.check()
+        owner.changes("node remove pi3", answers=[(YES, "y")])  # a second question would get no answer
+        story.check_swapped("pi3", "pi4")
+        [diary] = next(service for service in story.read_inventory().services if service.app == "diary").volumes
+        assert (len(diary.nodes), diary.is_copied) == (1, False)
+        stage.world.cut("pi3")
+
+        holder = story.client.find_holder("notes")
+        with_diary = dict(story.client.apps)
+        story.client.apps.pop("diary")
+        stage.world.cut(holder)
+        assert len(story.read_starts("notes")) > len(backed_up) + 1, "it has moved twice, with its data"
+        story.boot(holder)
+        story.settle()
+        story.client.apps = with_diary
+        owner.types(f"restore notes --id {version}")
+        assert story.read_starts("notes")[:-1] == backed_up
+
+
+@pytest.mark.rare
+@fresh(4, powered=False, prepared=True, most_s=1_800.0)
+def test_a_dead_voter_is_swapped_and_other_edits_wait(stage):
+    with swapping(stage) as story:
+        owner = story.owner
+        story.found(notes="pi3,pi1")
+        owner.types("up --yes")
+        story.add_spare("pi4")
+        story.settle()
+        stage.world.cut("pi3")
+        story.client.check()
+        story.add_app("shop", "10.77.0.69", "pi3,pi2")
+        owner.types("node remove pi3 --yes", codes=(2,))
+        owner.types("node remove pi3 --gone --yes")
+        story.check_swapped("pi3", "pi4")
+        assert "shop" not in stage.pi("pi1").run("cat", "/etc/picluster/cluster.toml")
+        stage.world.cut("pi1")
+        story.client.check()
+        owner.types("backup --new-repository", codes=(0, 1))
+        assert re.search(BACKUP_ID, owner.types("backup notes --list"))
