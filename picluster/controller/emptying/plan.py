@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 
 from picluster.controller.edits.holdings import Holdings, collect_used_volumes
@@ -53,6 +53,13 @@ class Situation:
     def reached(self) -> tuple[str, ...]:
         """The nodes that can be changed, and whose agents run."""
         return tuple(name for name in self.inventory.node_names if name in self.holdings and self.is_alive(name))
+
+    @property
+    def busy_addresses(self) -> list[str]:
+        """The addresses whose single-instance services run on the leaving node."""
+        views = self.snapshot.services if self.snapshot and self.node in self.reached else ()
+        addresses = (view.address for view in views if view.run is RunMode.ONCE and self.node in view.active_on)
+        return list(dict.fromkeys(filter(None, addresses)))
 
     @property
     def in_service(self) -> list[str]:
@@ -107,7 +114,7 @@ class EmptyingPlan:
 def plan_emptying(situation: Situation) -> EmptyingPlan:
     """Plan everything but the new place of the backups."""
     notes = read_notes(situation.text, situation.node)
-    groups = list_groups(situation.inventory, situation.text, situation.node)
+    groups = list_groups(situation.inventory, situation.text, situation.node, situation.busy_addresses)
     installed_names = {service.name for service in situation.running.services}
     installed = [
         group
@@ -125,7 +132,8 @@ def plan_emptying(situation: Situation) -> EmptyingPlan:
         transfer = replace(transfer, is_direct=is_direct)
         if transfer.heir and transfer.heir not in situation.reached:
             obstacles.append(f"{transfer.heir} has begun to take over {group.title}, and does not respond. Turn it on")
-        if group.volumes or transfer.heir or any(key[0] != "addresses" for key in group.lists):
+        has_data = group.volumes or any(key[0] != "addresses" for key in group.lists)
+        if has_data or transfer.heir or group.subject in situation.busy_addresses:
             transfers.append(transfer)
             lines += _describe_transfer(situation, group, transfer, chooser.remarks.get(group.subject, ""))
             if group in installed and group.subject not in notes and situation.snapshot:
@@ -155,7 +163,7 @@ def predict_replicas(situation: Situation, plan: EmptyingPlan) -> Inventory:
     return replace(situation.running, services=tuple(map(add_heir, situation.running.services)))
 
 
-def list_groups(inventory: Inventory, text: str, node: str) -> list[Group]:
+def list_groups(inventory: Inventory, text: str, node: str, busy_addresses: Collection[str] = ()) -> list[Group]:
     """Return the groups that the node's removal changes."""
     services: dict[str, list[Service]] = defaultdict(list)
     for service in inventory.services:
@@ -175,7 +183,7 @@ def list_groups(inventory: Inventory, text: str, node: str) -> list[Group]:
                 lists[*_find_section(inventory, volume), "nodes"] = volume.nodes
         lists = {key: nodes for key, nodes in lists.items() if node in nodes}
         stored = tuple(volume for volume in volumes if node in volume.nodes or subject in notes)
-        if lists or stored:
+        if lists or stored or subject in busy_addresses:
             groups.append(Group(subject, tuple(services[subject]), lists, stored))
     for name, keys_of_volume in content.get("volumes", {}).items():
         if name not in collect_used_volumes(inventory) and node in keys_of_volume["nodes"]:
@@ -386,13 +394,14 @@ def _explain_closed_volumes(situation: Situation, group: Group) -> str:
 def _describe_transfer(situation: Situation, group: Group, transfer: Transfer, remark: str) -> Iterator[str]:
     node = situation.node
     heir = transfer.heir
-    floating = situation.snapshot.find_address(group.subject) if situation.snapshot else None
-    moves = bool(group.single_services) and floating is not None and floating.holder == node
+    moves = group.subject in situation.busy_addresses
     parts = []
     if transfer.unreplicated:
         parts.append(f"moves to {heir} with its data, and stops three times for that")
+    elif remark:
+        parts.append(f"no Pi has room for its replica: {remark}")
     elif not heir:
-        parts.append(f"no Pi has room for its replica: {remark}" if remark else "keeps its other Pis")
+        parts += [] if moves else ["stays on its other Pis"]
     elif group.single_services and group.volumes:
         has_disk = any(volume.disk_on(node) for volume in group.volumes)
         parts.append(f"{heir} gets its replica{', on the card instead of a disk' * has_disk}")

@@ -197,6 +197,11 @@ def test_the_heir_can_take_the_app(tmp_path, apps, facts, hosts):
     {
         "a stick": ({"a": (STICK, TWO)}, {"unable": ["pi1"]}, "a needs /dev/ttyUSB0. Provide it on pi1"),
         "another stick of that name": ({"a": (STICK, HERE)}, {"devices": {"pi4": {"/dev/ttyUSB0"}}}, "needs /dev/ttyUSB0"),
+        "a stick of a service without data": (
+            {"more": '[services.s]\nunit = "s.service"\naddress = "web"\ndevices = ["/dev/ttyUSB0"]\n'},
+            {"unable": ["pi1", "pi3", "pi4"]},
+            "no other Pi can run s; pi1 cannot run s: no /dev/ttyUSB0",
+        ),
         "a share": ({"a": (SHARE, 'nodes = ["pi2"]\nshares = ["/mnt/nas"]')}, {}, "a needs /mnt/nas"),
         "a folder of the Pi": ({"a": (DATA, 'nodes = ["pi2"]\nvolumes = { data = "/home/pi/a" }')}, {}, "/home/pi/a of pi2"),
         "its only disk": ({"a": (DATA, f'{HERE}disks = {{ pi2 = "B2" }}')}, {}, "on the disk B2"),

@@ -293,6 +293,7 @@ def test_a_voter_with_apps_and_the_backups_is_swapped(stage):
         story.check_swapped("pi3", "pi4")
         [diary] = next(service for service in story.read_inventory().services if service.app == "diary").volumes
         assert (len(diary.nodes), diary.is_copied) == (1, False)
+        assert "No backup yet" not in owner.types("status", codes=(0, 1))
         stage.world.cut("pi3")
 
         holder = story.client.find_holder("notes")

@@ -20,7 +20,7 @@ from picluster.controller.emptying.edits import read_notes
 from picluster.controller.emptying.plan import plan_emptying, predict_replicas
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.protection.commands.backup_move import plan_backup_move
-from picluster.controller.protection.costs import describe_costs, list_costs
+from picluster.controller.protection.costs import CostCode, describe_costs, list_costs
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message
 from picluster.core.console.options import Completion, flag, word
@@ -75,6 +75,8 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
         members.remove_node(name)
         forget_host_key(path, name)
         report = editor.apply_plan(emptying.settings)
+        if report and emptying.plan.volumes:
+            editor.relist_backups(report)
         emptying.await_records()
     if is_reached:
         show_message(f"✓ {name} was removed, and the cluster's keys were deleted from it. Its data is still on it")
@@ -109,6 +111,10 @@ def show_plan(editor: MembershipEditor, options: RemoveOptions) -> Emptying:
     emptying = Emptying(editor, situation, plan, backups, settings)
     dead = [other for other in situation.inventory.node_names if situation.snapshot and not situation.is_alive(other)]
     costs = list_costs(situation.running, emptying.preview(), dead=dead, moves_backups=emptying.keeps_backups)
+    # The replica that an interrupted run has made for a move was never the app's protection.
+    temporary = {transfer.subject for transfer in read_notes(situation.text, name).values() if transfer.unreplicated}
+    exempt = {service.app_name for service in situation.running.services if service.address in temporary}
+    costs = [cost for cost in costs if cost.subject not in exempt or cost.code is CostCode.BACKUPS_BESIDE_DATA]
     lines = [*plan.lines, *([backups.describe()] if backups else [])]
     show_lines(*([f"Before {name} leaves:"] if lines else []), *(f"  {line}" for line in lines), *describe_costs(costs))
     return emptying

@@ -34,7 +34,6 @@ from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.core.conditions.volume_status import describe_sending
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_refusal
@@ -205,9 +204,7 @@ class Emptying:
         """Put the node on standby, and wait until its apps respond elsewhere."""
         node = self.situation.node
         cluster = self._connect()
-        snapshot = cluster.fetch_snapshot(node)
-        views = [view for view in snapshot.services if view.run is RunMode.ONCE and node in view.active_on]
-        addresses = list(dict.fromkeys(view.address for view in views if view.address))
+        addresses = replace(self.situation, snapshot=cluster.fetch_snapshot(node)).busy_addresses
 
         def have_successors(latest: ClusterSnapshot) -> bool:
             return all(
