@@ -35,6 +35,7 @@ QUESTIONS = {
     "controller/cluster/commands/node_add": [UNDOABLE],
     "controller/cluster/commands/node_remove": [NAMED],
     "controller/cluster/commands/node_replace": [NAMED],
+    "controller/commands/address_holder": [UNDOABLE],
     "controller/commands/balance": [UNDOABLE],
     "controller/commands/float": [UNDOABLE],
     "controller/commands/key": [NAMED],
