@@ -123,15 +123,7 @@ def convert_document(
     read_networks(top, services, stack)
     read_dependencies(all_services, services, stack)
     builds = read_builds({name: keys for name, keys in all_services.items() if name in (*services, *stopped)}, stack)
-    built_images = {service: build.image for build in builds for service in build.services}
-    drafts = []
-    for name, section in services.items():
-        draft = ServiceDraft(stack.service_names[name])
-        read_service(name, section, draft, stack, built_images.get(draft.name, ""))
-        add_hosts(name, section, draft, stack)
-        note_docker_addresses(section, draft, stack)
-        _report_unprintable_option(section, draft, notes)
-        drafts.append(draft)
+    drafts = [_convert_service(name, section, builds, stack) for name, section in services.items()]
     by_name = dict(zip(services, drafts, strict=True))
     _complete_mounts(services, by_name, stack)
     join_networks(by_name, stack)
@@ -166,6 +158,15 @@ def convert_document(
         builds,
         stopped,
     )
+
+
+def _convert_service(name: str, section: Section, builds: Sequence[Build], stack: Stack) -> ServiceDraft:
+    draft = ServiceDraft(stack.service_names[name])
+    read_service(name, section, draft, stack, next((build.image for build in builds if draft.name in build.services), ""))
+    add_hosts(name, section, draft, stack)
+    note_docker_addresses(section, draft, stack)
+    _report_unprintable_option(section, draft, stack.notes)
+    return draft
 
 
 def _complete_mounts(services: Mapping[str, Section], drafts: Mapping[str, ServiceDraft], stack: Stack) -> None:
