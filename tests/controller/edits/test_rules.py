@@ -383,8 +383,6 @@ BACKED_UP = App(more='[backup]\nto = "pi3"\nalso = "/mnt/usb"\ndays = 5')
     "edit, notices",
     {
         "nothing": (Edit(BACKED_UP), []),
-        "more backups": (Edit(BACKED_UP, more=BACKED_UP.more.replace("5", "6")), []),
-        "fewer backups": (Edit(BACKED_UP, more=BACKED_UP.more.replace("5", "4")), ["because fewer days are kept"]),
         "a new volume": (Edit(NO_APP, is_removed=False), ["the new volume data starts empty"]),
         "a new volume with files": (
             Edit(NO_APP, is_removed=False).given(pi1={"filled": {"/srv/data": 1}}),

@@ -78,6 +78,8 @@ CASES = {
         ["the data of wiki and its only backups are both on pi1"],
     ),
     "backups go to a disk": ({}, {"to": "/mnt/usb"}, {}, ["backups start over in /mnt/usb. Existing versions stay in pi3"]),
+    "more versions are kept": ({}, {"more": "days = 8"}, {}, []),
+    "fewer versions are kept": ({}, {"more": "days = 6"}, {}, ["because fewer days are kept"]),
     "backups are turned off": ({}, {"to": ""}, {}, ["backups stop"]),
     "the two places change roles": (
         {"to": "/mnt/a", "more": 'also = "/mnt/b"'},
