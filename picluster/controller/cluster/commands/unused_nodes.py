@@ -46,7 +46,7 @@ def use_more_nodes(session: Session, offers: Sequence[PlannedMove]) -> bool:
             )
         replace_file_without_backup(path, document.encode(text))
         settings = UpSettings(yes=True, installed=replace(installed, edited=frozenset(sections)))
-        return is_complete(apply_final_plan(session, settings))
+        return is_complete(apply_final_plan(session, settings, is_step=True))
 
 
 def await_replicas(agents: Agents, offers: Sequence[PlannedMove]) -> bool:

@@ -52,6 +52,6 @@ def move_backups(session: Session, move: BackupMove, *, wheels: Path | None = No
     document = read_document(session.path)
     replace_file_without_backup(session.path, document.encode(set_backup_node(document.text, move.target)))
     installed = replace(installed, edited=frozenset({("backup", "to")}))
-    report = apply_final_plan(session, UpSettings(yes=True, wheels=wheels, installed=installed), is_quiet=True)
+    report = apply_final_plan(session, UpSettings(yes=True, wheels=wheels, installed=installed), is_step=True)
     if report is None or any(node.node == move.target for node in report.failed):
         raise PiclusterError(f"{move.target} is not ready for the backups yet. Run this again")
