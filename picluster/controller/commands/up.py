@@ -3,6 +3,7 @@
     picluster up                        set up all nodes, including new Pis
     picluster up immich                 apply only this app's changes; other apps and services are left unchanged
     picluster up --force-recreate wiki  first restart this app, or a container such as wiki/db, on a fresh layer
+    picluster up --build shop           build this app's images again, although its source is unchanged
     picluster up --dry-run --diff       only show the plan and the changes to files
     picluster up --limit pi1,pi2        set up only these nodes
     picluster up --only agent,ssh       apply only these parts
@@ -82,6 +83,7 @@ class UpOptions(
         help="an inventory, or what to deploy (default: all apps and services)",
     )
     detach: bool = flag("-d", "--detach", help="has no effect; accepted for compatibility with docker compose up")
+    build: bool = flag("--build", help="also build the images whose source is unchanged, without the build cache")
     force_recreate: bool = flag(
         "--force-recreate",
         completes=Completion.SERVICES,
@@ -163,6 +165,7 @@ def _set_up(options: UpOptions, path: Path, app_names: Sequence[str], connector:
         accept_differences=options.accept_differences,
         allow_older_image=options.allow_older_image,
         without_backup=options.without_backup,
+        rebuilds=options.build,
         rehearses=not options.no_rehearsal,
         undoes=not options.no_undo,
         if_outdated=IfOutdated.OVERWRITE if options.overwrite else IfOutdated.STOP,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.apps.commands.shown_notes import list_new_notes, record_shown_notes
@@ -24,12 +24,16 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import Mistake, PiclusterError
+from picluster.inventory.apps import apps_of, builds_of, services_named
 from picluster.inventory.files import read_with_warnings
 from picluster.inventory.loader import LoadedInventory
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.ssh_session import Session
+from picluster.provision.facts import Facts
 from picluster.provision.firewall.commands.offer import FirewallOffer
+from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Plan
+from picluster.services.builds.commands.review import BuildReview, BuildScope
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.system.image_registry import layer_directory
 from picluster.services.system.node_images import NodeImages
@@ -81,6 +85,7 @@ class UpRun:
         self._images = open_container_images(session.path, self._output.show_message)
         self._images.holders = NodeImages(session.pool, session.inventory, layer_directory())
         self._images.kept = settings.installed_files.images
+        self._builds = BuildReview(session.path, self._images)
         self._erasure = DiskErasureConsent(session.path, settings.erase, yes=settings.yes)
         self._provisioners = ProvisionerFactory(session, self._images, self._erasure, self._output, self._confirm)
         self._firewalls = FirewallOffer(session, may_ask=not (settings.yes or settings.dry_run or settings.json))
@@ -104,7 +109,7 @@ class UpRun:
         if self._settings.names:
             self._keep_other_apps()
         for _ in range(MAX_PLANNING_ATTEMPTS):
-            planned = self._plan_with_chosen_images(limit)
+            planned = self._plan_with_placeholders(limit)
             survey = planned.survey
             self._session.watcher.clear_display()
             self.architectures = {name: facts.architecture for name, facts in survey.facts.items()}
@@ -129,14 +134,58 @@ class UpRun:
                 show_message("nothing was done")
                 return UpRound(survey.plan)
             has_asked = not self._settings.yes and any(node.steps or node.needs_reboot for node in survey.plan.nodes)
-            if not has_asked or self._read_inventory() == (planned.inventory, planned.content):
-                return self._fetch_images_and_apply(planned, limit)
-            show_message(f"{self._session.path} has been edited since it was read; planning again")
+            if has_asked and self._read_inventory() != (planned.inventory, planned.content):
+                show_message(f"{self._session.path} has been edited since it was read; planning again")
+            elif agreed := self._build_images(planned, limit):
+                return self._fetch_images_and_apply(agreed, limit)
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
 
     def _plan(self, inventory: Inventory, content: bytes, limit: Sequence[str]) -> PlannedRound:
         up = self._create_provisioner(inventory, content)
         return PlannedRound(inventory, content, up, up.survey(select_nodes(inventory, limit), self._settings.only))
+
+    def _plan_with_placeholders(self, limit: Sequence[str]) -> PlannedRound:
+        """Plan as if the outdated images had been built, and say which these are."""
+        self._images.review_builds = self._review_builds
+        try:
+            planned = self._plan_with_chosen_images(limit)
+        finally:
+            self._images.review_builds = None
+        plan = planned.survey.plan
+        plan = replace(plan, notices=(*self._builds.describe(plan), *plan.notices))
+        return replace(planned, survey=replace(planned.survey, plan=plan))
+
+    def _review_builds(self, inventory: Inventory, facts: Mapping[str, Facts]) -> Mapping[str, NodeImage]:
+        """Only `up` itself applies edits of the source. Other commands leave them waiting, like all edits."""
+        settings = self._settings
+        builds = builds_of(self._inventory).values()
+        named = {service.name for name in settings.names for service in services_named(self._inventory, name)}
+        edited = [build.image for build in builds if self._offers and (not named or not named.isdisjoint(build.services))]
+        lost = [build.image for build in builds] if settings.is_recovery else edited
+        arriving = [build.image for build in builds if build.is_migrated and apps_of(self._inventory)[build.app].origin]
+        return self._builds.review(builds, inventory, facts, BuildScope(edited, lost, settings.rebuilds, arriving))
+
+    def _build_images(self, planned: PlannedRound, limit: Sequence[str]) -> PlannedRound | None:
+        """Build what the confirmed plan needs, and return the plan with the real images. Returns None if that has to be
+        confirmed anew, as when an image declares volumes."""
+        if not self._builds.outdated:
+            return planned
+        from picluster.services.builds.commands.build_run import BuildRun  # noqa: PLC0415  most runs build nothing
+
+        shown = planned.survey.plan
+        self._session.watcher.clear_display()
+        run = BuildRun(self._session, self._images, is_quiet=self._settings.json)
+        needed = self._builds.list_needed(shown)
+        (run.build_what_is_possible if self._settings.is_recovery else run.build_and_pin)(needed)
+        self._settings = replace(self._settings, rebuilds=False)
+        real = self._plan(*self._read_inventory(), limit)
+        is_same = (real.inventory, real.content) == (planned.inventory, planned.content)
+        plan = real.survey.plan
+        is_same = is_same and (plan.refusals, plan.reverted_services) == (shown.refusals, shown.reverted_services)
+        if is_same or self._settings.is_recovery:
+            return real
+        self._output.show_message("the plan has changed during the build")
+        return None
 
     def _plan_with_chosen_images(self, limit: Sequence[str]) -> PlannedRound:
         """Plan twice if that chooses images: containers get what these declare, and the archive for backups names them."""

@@ -18,12 +18,15 @@ from picluster.core.model.services import Service
 from picluster.core.model.text_encoding import Document
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file_without_backup
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.layout import format_next_steps
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import find_inventory, format_up_command
 from picluster.inventory.files import read_document, read_file, read_inventory
+from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.value_reader import quote_value, suggest_option
+from picluster.services.builds.pins import BASES, NEWER_BASES, format_bases, parse_bases
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.service_options import OptionalServiceArgument
 from picluster.services.containers.image import Reference
@@ -64,6 +67,9 @@ class ImageUpdates:
     """The reason why the registry's tags could not be listed, if any."""
     chosen: str = ""
     """The tag that the owner has chosen; empty if none."""
+    bases: dict[str, str] = field(default_factory=dict)
+    """For an image that is built: the digests that the tags of its base images have today."""
+    newer_bases: tuple[str, ...] = ()
 
     @property
     def tag(self) -> str:
@@ -77,7 +83,7 @@ class ImageUpdates:
 
     @property
     def is_up_to_date(self) -> bool:
-        return bool(self.latest) and not (self.has_moved or self.newer or self.problem)
+        return bool(self.latest or self.bases) and not (self.has_moved or self.newer or self.newer_bases or self.problem)
 
     @property
     def is_held_back(self) -> bool:
@@ -126,17 +132,14 @@ def run(options: UpdateOptions) -> int:
             if finding.chosen not in ("", finding.tag):
                 changed_files |= dict.fromkeys(_write_tag(path, finding, images))
                 digests.pop(finding.image, None)
+        images.notes |= {one.image + NEWER_BASES: format_bases(one.bases) for one in findings if one.newer_bases}
         images.pin_digests(digests)
     for failure in failures:
         show_message(f"✗ {failure}")
     if options.json:
-        print(
-            json.dumps(
-                {finding.service.name: _finding_to_json(finding) for finding in findings if finding.latest or finding.newer},
-                indent=2,
-            )
-        )
-    elif (changed_files or digests) and not options.dry_run:
+        checked = [finding for finding in findings if finding.latest or finding.newer or finding.bases]
+        print(json.dumps({finding.service.name: _finding_to_json(finding) for finding in checked}, indent=2))
+    elif (changed_files or digests or any(finding.newer_bases for finding in findings)) and not options.dry_run:
         show_lines(
             *(f"✓ updated the tag in {file}" for file in changed_files),
             *format_next_steps([f"Nothing has changed on the Pis yet. To install this: {format_up_command(path)}"]),
@@ -180,6 +183,8 @@ def _select_services(inventory: Inventory, path: Path, name: str | None, target_
         raise PiclusterError(
             f"--to {target_tag} applies to a single image. Choose one of these services: {', '.join(images)}"
         )
+    if any(is_built_image(images.get(service.name, "")) for service in exact_matches or services):
+        raise PiclusterError(f"{name} is built from its source, and has no tags. Change FROM in its Dockerfile")
     return exact_matches or services
 
 
@@ -192,6 +197,11 @@ def _look_up_updates(service: Service, image: str, images: ContainerImages) -> I
     finding = ImageUpdates(service, image)
     registry = images.registry
     assert isinstance(registry, ImageRegistry)
+    if is_built_image(image):
+        used = parse_bases(images.notes.get(image + BASES, ""))
+        finding.bases = {base: images.fetch_latest_digest(base) for base in used}
+        finding.newer_bases = tuple(base for base in used if used[base] != finding.bases[base])
+        return finding
     if registry.is_saved(images.notes.get(image, "")):
         return finding
     if "@" not in image:
@@ -234,7 +244,11 @@ def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
     change = f" ({old} → {new})" if old and new and old != new else ""
     prefix = f"{name}: {finding.image.partition('@')[0]}"
     update_command = f"picluster services update {name} --to"
-    if finding.is_held_back:
+    if finding.newer_bases:
+        yield f"{name}: the next picluster up builds it on the new version of {join_with_and(list(finding.newer_bases))}"
+    elif finding.bases:
+        yield f"{name}: its base images are up to date"
+    elif finding.is_held_back:
         advice = (
             DATABASE_WARNING if is_database(finding.image) else "First update to each intermediate major version, by tag"
         )
@@ -328,6 +342,7 @@ def _finding_to_json(finding: ImageUpdates) -> dict[str, object]:
         "next_major": finding.newer.next_major or None,
         "held_back": finding.is_held_back,
         "chosen": finding.chosen or None,
+        **({"newer_bases": finding.newer_bases} if finding.bases else {}),
     }
 
 

@@ -54,6 +54,10 @@ class Reference:
         name, _, tag = path.partition(":")
         return cls(registry, name, tag or "latest", digest)
 
+    @property
+    def tagged_name(self) -> str:
+        return f"{self.registry}/{self.name}:{self.tag}"
+
 
 @frozen_dataclass
 class Layer:

@@ -6,9 +6,9 @@ inventory, and every node gets that one, also nodes that come later:
     home.images.json    {"docker.io/koenkk/zigbee2mqtt:2": "sha256:…"}
 
 `picluster services update` looks for newer ones. Those that they replace are noted under the key `REFERENCE earlier`, for an
-update that is undone. `picluster.services.containers.image_facts` has two more kinds of keys.
+update that is undone. `picluster.services.containers.image_facts` and `picluster.services.builds.pins` have more keys.
 
-An image that its registry no longer gives is taken from a node that has it.
+An image that was built, or that its registry no longer gives, is taken from a node that has it.
 """
 
 from __future__ import annotations
@@ -26,11 +26,13 @@ from picluster.core.measures import MEGABYTE
 from picluster.core.model.file_format import describe_newer_format
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError, PiclusterError, ProvisionError
+from picluster.inventory.images.builds import is_built_image
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage, list_planned_services
 from picluster.provision.plan import Plan
 from picluster.provision.steps import LoadImage, StoredBlob
 from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
+from picluster.services.builds.pins import read_origin, read_wanted_bases, record_origin
 from picluster.services.containers.image import (
     WRONG_BOARD,
     Layer,
@@ -49,6 +51,7 @@ from picluster.services.updates.versions import compute_part_digest
 REPORT_S = 10.0
 EARLIER = " earlier"
 MOST_EARLIER = 5
+NOT_BUILT = "is not on this computer. To build it from its source, run picluster up"
 
 Platforms = tuple[tuple[str, str], ...]
 
@@ -147,6 +150,8 @@ class ContainerImages:
     holders: ImageHolders | None = None
     kept: Notes = field(default_factory=dict)
     """Digests that count instead of those in `notes`, whose update has to wait."""
+    review_builds: Callable[[Inventory, Mapping[str, Facts]], Mapping[str, NodeImage]] | None = None
+    """Returns placeholders for the images that have to be built first. A plan with one must only be shown."""
     _installed: dict[str, list[InstalledImage]] = field(default_factory=dict)
     """The images of the surveyed nodes."""
     _given: dict[str, bytes] = field(default_factory=dict)
@@ -162,16 +167,19 @@ class ContainerImages:
         """
         self._refusals.clear()
         self._installed |= {node: [*list_installed_images(inventory, node, one)] for node, one in facts.items()}
+        unbuilt = self.review_builds(inventory, facts) if self.review_builds else {}
         images_by_node: dict[str, dict[str, NodeImage | str]] = {}
         for name, node_facts in facts.items():
             node = inventory.node(name)
             services = list_planned_services(inventory, node) if node else ()
             references = [service.container.image for service in services if service.container]
             images_by_node[name] = {
-                reference: self._try_resolve_image(reference, node_facts) for reference in dict.fromkeys(references)
+                reference: unbuilt.get(reference) or self._try_resolve_image(reference, node_facts)
+                for reference in dict.fromkeys(references)
             }
         references = [service.container.image for service in inventory.services if service.container]
         digests = {Reference.read(image).digest or self.notes.get(image, "") for image in references}
+        digests |= {digest for image in references for digest in read_wanted_bases(self.notes, image).values()}
         self.keep_cached({*digests, *self.kept.values()} - {""})
         return images_by_node
 
@@ -197,9 +205,41 @@ class ContainerImages:
         for digest in self.notes.get(reference + EARLIER, "").split():
             candidate = replace(self, notes={reference: digest}, kept={})._try_resolve_image(reference, facts)
             if isinstance(candidate, NodeImage) and image in (candidate.number, candidate.digest):
+                if is_built_image(reference):
+                    self.notes = record_origin(self.notes, reference, read_origin(candidate.manifest))
                 self.pin_digests({reference: digest})
                 return True
         return False
+
+    def find_obtainable_image(self, reference: str, facts: Facts) -> NodeImage | None:
+        """Return the pinned image if this machine has all of it, or a node that answers has it."""
+        image = self._try_resolve_image(reference, facts)
+        if isinstance(image, str):
+            return None
+        is_cached = all(self.registry.has(part.digest) for part in image.parts)
+        return image if is_cached or any(one.number == image.number for one in self._find_installed_images()) else None
+
+    def find_unknown_pin(self, reference: str, services: Collection[str]) -> tuple[str, bytes] | None:
+        """Return the digest and the manifest of the image that these services run, if it was pinned on another computer."""
+        known = (self.notes.get(reference, ""), *self.notes.get(reference + EARLIER, "").split())
+        images = [image for images in self._installed.values() for image in images if image.service in services]
+        images = images or [image for image in self._find_installed_images() if image.service in services]
+        for image in sorted(images, key=lambda image: image.version.number, reverse=True):
+            if self.holders is None or any(map(image.is_release, known)):
+                break
+            with suppress(ImageError):  # another node may have it too
+                manifest, _ = self._documents[image.number] = self.holders.fetch_documents(image)
+                if image.is_release(digest := f"sha256:{hashlib.sha256(manifest).hexdigest()}"):
+                    return digest, manifest
+        return None
+
+    def fetch_base_image(self, reference: str, pins: Notes, facts: Facts) -> NodeImage:
+        """Download an image that a build needs. Its tag counts unless it is in `pins`. Raises ImageError."""
+        image = replace(self, notes=dict(pins), kept={})._try_resolve_image(reference, facts)
+        if isinstance(image, str):
+            raise ImageError(image)
+        self._download_layers(image)
+        return image
 
     def fetch(self, plan: Plan) -> bool:
         """Download the missing layers of all images that the plan sends to nodes, reporting the progress. The pinned digests
@@ -219,8 +259,10 @@ class ContainerImages:
                 self._take_from_node(step, error)
         return len(self._given) == given_before
 
-    def _download_layers(self, step: LoadImage) -> None:
+    def _download_layers(self, step: LoadImage | NodeImage) -> None:
         missing = [part for part in step.parts if not self.registry.has(part.digest)]
+        if missing and is_built_image(step.reference):
+            raise ImageError(f"{step.reference} {NOT_BUILT}")
         total_bytes = sum(part.size for part in missing)
         progress = _DownloadProgress(step.reference, total_bytes, self.emit, told_s=time.monotonic())
         if total_bytes >= MEGABYTE:
@@ -234,7 +276,8 @@ class ContainerImages:
         for image in self._find_installed_images():
             if self.holders is None or image.number != step.number:
                 continue
-            self.emit(f"its registry does not provide {step.reference}, so it is copied from {image.node}")
+            lack = "this computer lacks" if is_built_image(step.reference) else "its registry does not provide"
+            self.emit(f"{lack} {step.reference}, so it is copied from {image.node}")
             try:
                 manifest = self.registry.document(Reference.read(step.reference), self.holders.download(image))
             except ImageError as error:
@@ -292,6 +335,8 @@ class ContainerImages:
         if manifest_digest is not None:
             manifest = self._fetch_document(reference, f"sha256:{manifest_digest}")
         layer = read_layers(manifest)[0]
+        if is_built_image(reference.tagged_name) and not self.registry.has(layer.digest):
+            raise ImageError(f"{reference.tagged_name} {NOT_BUILT}")
         self.registry.fetch(reference, layer, lambda _size: None)
         configuration = b"".join(self.registry.blob(layer).pieces())
         if manifest_digest is None and (architecture := read_architecture(configuration)) not in dict(platforms):
@@ -304,6 +349,8 @@ class ContainerImages:
         if refusal := self._refusals.get((repository, which)):
             raise refusal
         if not (which.startswith("sha256:") and self.registry.has(which.removeprefix("sha256:"))):
+            if is_built_image(reference.tagged_name):
+                raise ImageError(f"{reference.tagged_name} {NOT_BUILT}")
             self.emit(f"looking up {repository} …")
         try:
             return self.registry.document(reference, which)

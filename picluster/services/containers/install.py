@@ -96,7 +96,7 @@ class ContainerImage:
         image = self.image
         size_mb = sum(part.size for part in image.parts if part.digest not in facts.blobs) // 1_000_000
         state = "missing" if file is None else "another version"
-        reason = f"{'damaged' if is_damaged else state}, {size_mb} MB"
+        reason = f"{'damaged' if is_damaged else state}, {f'{size_mb} MB' if image.parts else 'not built yet'}"
         step = steps.LoadImage(self.service, image.reference, image.number, image.manifest, image.parts)
         yield Change(self.part, image.reference, reason, (step,))
 

@@ -14,8 +14,11 @@ from picluster.apps.moves.system.old_layers import keep_container
 from picluster.apps.moves.system.saved_images import list_image_ids, pack_image
 from picluster.core.console.dialogue import show_activity, show_message, show_progress
 from picluster.core.model.inventory import Inventory
+from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource
+from picluster.inventory.images.builds import is_built_image
 from picluster.services.commands.container_images import open_container_images
+from picluster.services.system.image_registry import layer_directory
 
 PULL_IF_MISSING = 'docker image inspect "$1" >/dev/null 2>&1 || docker pull --quiet "$1"'
 FIND_IMAGE = 'for image; do docker image inspect "$image" >/dev/null 2>&1 && echo "$image" && break; done; :'
@@ -77,11 +80,16 @@ def _pull_or_send_image(host: DockerHost, directory: Path, tagged_image: str, di
     The image is pulled, or sent from `directory`, which has the images that came from no registry. `tagged_image` is its
     `NAME:TAG`, which gives the repository to pull from, or the name under which it is sent.
     """
-    if not (directory / digest.removeprefix("sha256:")).exists():
+    is_saved = (directory / digest.removeprefix("sha256:")).exists()
+    if is_built_image(tagged_image) and not is_saved:
+        directory = layer_directory()
+    elif not is_saved:
         namespace, name_and_tag = posixpath.split(tagged_image)
         image = f"{namespace}/{name_and_tag.partition(':')[0]}@{digest}"
         host.run_script(PULL_IF_MISSING, image)
         return image
+    if not (directory / digest.removeprefix("sha256:")).exists():
+        raise PiclusterError(f"{tagged_image} was built on another computer. Export it there, or run: picluster up --build")
     if image_id := host.run_script(FIND_IMAGE, *list_image_ids(directory, digest)).strip():
         return image_id
     show_progress(f"no registry has {tagged_image}; sending it to {host.name}")

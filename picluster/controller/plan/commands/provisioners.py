@@ -25,7 +25,6 @@ from picluster.provision.facts import Facts
 from picluster.provision.node_context import Material
 from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.provision.steps import Blob
-from picluster.services.build_source.refusal import refuse_builds
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.containers.image_choice import ContainerImages
 from picluster.services.updates.planner import UpdatePlanner
@@ -68,8 +67,6 @@ class ProvisionerFactory:
         wants_services = not settings.only or "services" in settings.only
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
         refuse_second_backup_password(self._session, inventory)
-        if wants_services:
-            refuse_builds(inventory, self._images.notes)
         material = self.prepare_material(settings, inventory, content)
         wheels = partial(self._fetch_wheels, settings.wheels)
         planner = NodePlanner(inventory, settings.installed_files.merge_into(material), wheels, images)

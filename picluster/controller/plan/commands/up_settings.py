@@ -37,6 +37,8 @@ class UpSettings:
     accept_differences: bool = False
     allow_older_image: bool = False
     without_backup: bool = False
+    rebuilds: bool = False
+    """Whether images are built although their source has not changed."""
     rehearses: bool = True
     undoes: bool = True
     """Whether an update that fails is taken back."""

@@ -54,11 +54,13 @@ from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.failover.configuration_step import compute_recovery_epoch
 from picluster.inventory.editing import add_volume_copy_to_inventory, force_voters_in_inventory
 from picluster.inventory.files import read_document, read_for_nodes
+from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.provision.plan import NodePlan
+from picluster.services.builds.commands.lost_images import describe_lost_images
 from picluster.services.commands.saved_app_marks import send_saved_app_marks
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.volumes.node_requests import GiveUpNewerData
@@ -113,6 +115,8 @@ class Recovery:
         show_lines(*describe_recovery_plan(state, decision))
         if not has_steps(state, decision):
             return False
+        if not self.has_begun and (lost_images := list(describe_lost_images(self._session, state.nodes))):
+            show_lines(*lost_images)
         records = [] if self.has_begun else [holdings.applied for holdings in state.nodes.values()]
         if warning := compare_before_recovery(self._session, state.installed, records, dry_run=self._settings.dry_run):
             show_lines(*warning)
@@ -267,7 +271,8 @@ class Recovery:
         waiting = {rescue.name: None for rescue in outcome.decision.rescues if rescue.waits and rescue.node}
         troubles = [*outcome.failures, *(f"{name} is waiting for its data" for name in waiting)]
         for service, why in self._unable.items():
-            has_image = any(other.name == service and other.container for other in state.inventory.services)
+            containers = [other.container for other in state.inventory.services if other.name == service]
+            has_image = any(container and not is_built_image(container.image) for container in containers)
             troubles.append(f"{service} cannot run: {why}" + (f"\n  {MISSING_IMAGE_ADVICE}" if has_image else ""))
         troubles += [
             str(condition)

@@ -36,6 +36,7 @@ FIXED_PLACES = (
     ("journal", "/var/log/journal"),
     ("images", "/var/lib/picluster/blobs"),
     ("images", STORE),
+    ("images", "/var/lib/containers/picluster-build"),
     ("other", "/"),
 )
 """A file counts for the first place that has it."""

@@ -14,7 +14,7 @@ import json
 import mmap
 import os
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -53,7 +53,7 @@ def is_image_described(folder: Path, record: Mapping[str, Any]) -> bool:
     """Tell whether the image's folder has its configuration and its manifests, as Podman's record of it names them."""
     try:
         return all(
-            digest == f"sha256:{hashlib.sha256((folder / _name_file(key)).read_bytes()).hexdigest()}"
+            digest == f"sha256:{hashlib.sha256((folder / name_image_file(key)).read_bytes()).hexdigest()}"
             for key, digest in record.get("big-data-digests", {}).items()
             if key.startswith(("manifest", "sha256:"))
         )
@@ -61,7 +61,8 @@ def is_image_described(folder: Path, record: Mapping[str, Any]) -> bool:
         return False
 
 
-def _name_file(key: str) -> str:
+def name_image_file(key: str) -> str:
+    """Return the name under which an image's folder has its manifest, or the configuration with this digest."""
     return key if key == "manifest" else f"={base64.b64encode(key.encode()).decode()}"
 
 
@@ -72,7 +73,7 @@ def is_layer_whole(store: Path, layer: Mapping[str, Any]) -> bool:
             return False
         if layer.get("parent") and is_blank(folder / "lower"):
             return False
-        digest = _hash_archive(store / f"overlay-layers/{layer['id']}.tar-split.gz", folder / "diff")
+        digest = _hash_archive(store, layer["id"])
     except (OSError, ValueError, EOFError, LookupError, zlib.error):
         return False
     return digest in (None, layer["diff-digest"])
@@ -88,25 +89,37 @@ def _is_link_usable(folder: Path) -> bool:
     return not os.path.lexists(link) or link.samefile(folder / "diff")
 
 
-def _hash_archive(headers: Path, files: Path) -> str | None:
+class LostContentError(ValueError):
+    """The store does not keep all that the layer's archive had."""
+
+
+def _hash_archive(store: Path, layer_id: str) -> str | None:
     """Return the digest of the layer's archive, or None if that cannot be made again. Raises what damaged files cause."""
     archive = hashlib.sha256()
-    with gzip.open(headers) as lines, mmap.mmap(-1, BUFFER_BYTES) as buffer:
+    with mmap.mmap(-1, BUFFER_BYTES) as buffer:
+        try:
+            for piece in read_layer_archive(store, layer_id, lambda path: _read_from_card(path, buffer)):
+                archive.update(piece)
+        except LostContentError:
+            return None
+    return f"sha256:{archive.hexdigest()}"
+
+
+def read_layer_archive(store: Path, layer_id: str, read_file: Callable[[bytes], Iterable[bytes]]) -> Iterator[bytes]:
+    """Yield the layer's tar archive in pieces. Raises LostContentError, and what damaged files cause."""
+    with gzip.open(store / f"overlay-layers/{layer_id}.tar-split.gz") as lines:
         for entry in map(json.loads, lines):
             if entry["type"] != FILE:
                 segment = base64.b64decode(entry["payload"] or "")
                 if SPARSE in segment:
-                    return None
-                archive.update(segment)
+                    raise LostContentError("it has a sparse file")
+                yield segment
                 continue
             name = base64.b64decode(entry["name_raw"]) if "name_raw" in entry else entry.get("name", "").encode()
-            path = bytes(files) + os.path.normpath(b"/" + name)
-            if entry.get("size") and WHITEOUT not in name:
-                for block in _read_from_card(path, buffer):
-                    archive.update(block)
-            elif entry.get("size"):
-                return None  # a whiteout has become a device, without its content
-    return f"sha256:{archive.hexdigest()}"
+            if entry.get("size") and name.rpartition(b"/")[2].startswith(WHITEOUT):
+                raise LostContentError("it has a whiteout with content")  # that has become a device
+            if entry.get("size"):
+                yield from read_file(bytes(store / "overlay" / layer_id / "diff") + os.path.normpath(b"/" + name))
 
 
 def _read_from_card(path: bytes, buffer: mmap.mmap) -> Iterator[bytes]:

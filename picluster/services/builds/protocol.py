@@ -1,0 +1,71 @@
+"""What the controller and the program on the building node tell each other.
+
+The program reads one order, a line of JSON, and then the bytes that the order announces. It answers with lines of JSON, each
+with a `kind`:
+
+    survey      "file" for each file of its copy of the context, "stored" for each layer and image, then "survey"
+    build       "output" and "alive" while Podman runs; then "blob" followed by "data" for the configuration and each layer
+                that the controller lacks, and "built"
+    any         "failed", with a `Trouble` and a text
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import NamedTuple
+
+WORKSHOP = "/var/lib/containers/picluster-build"
+"""The build cache: a Podman store of its own, so that a build holds no lock that the start of an app needs."""
+MEMORY_RESERVE_BYTES = 100_000_000
+"""A build is ended when the node has less memory available."""
+
+
+class Trouble(enum.Enum):
+    BUSY = "busy"
+    MEMORY = "memory"
+    ROOM = "room"
+    PODMAN = "podman"
+    """Podman has failed, as a rule at an instruction of the Dockerfile."""
+    NODE = "node"
+    """Anything else, which the text explains."""
+
+
+class BuildError(Exception):
+    def __init__(self, trouble: Trouble, text: str = "") -> None:
+        super().__init__(text)
+        self.trouble = trouble
+
+
+class ContextEntry(NamedTuple):
+    """A file, link or folder of the context. A folder has neither a digest nor a target."""
+
+    path: str
+    mode: int
+    digest: str = ""
+    target: str = ""
+
+
+class BaseImage(NamedTuple):
+    name: str
+    """Its name in the Dockerfile that Podman gets."""
+    number: str
+    manifest: str
+
+
+class BuildOrder(NamedTuple):
+    image: str
+    dockerfile: str
+    options: list[str]
+    """Those of `podman build` that come from the Compose file."""
+    bases: list[BaseImage]
+    entries: list[ContextEntry]
+    secrets: list[tuple[str, int]]
+    """The name and size of each. Their bytes come first, then those of `blobs`, then those of `files`."""
+    blobs: list[tuple[str, int]]
+    """The digest and size of each part of the base images that the node lacks."""
+    files: list[tuple[str, int]]
+    """The path and size of each file that the node lacks."""
+    known_layers: list[str]
+    """The digests of the uncompressed layers that the controller has."""
+    spare_bytes: int
+    """The room that has to stay free on the card."""
