@@ -77,7 +77,7 @@ def format_manifest(configuration: Descriptor, layers: Sequence[Descriptor], ori
 def map_layers(manifest: bytes, configuration: bytes) -> dict[str, Descriptor]:
     """Return the descriptors of an image's layers for `format_manifest`, by the digests of their uncompressed content."""
     contents = json.loads(configuration)["rootfs"]["diff_ids"] or ()
-    descriptors = {}
+    descriptors: dict[str, Descriptor] = {}
     for content, layer in zip(contents, json.loads(manifest)["layers"], strict=False):
         packing = next((f"+{name}" for name in ("gzip", "zstd") if layer["mediaType"].endswith(name)), "")
         media_type = f"application/vnd.oci.image.layer.v1.tar{packing}"

@@ -118,7 +118,7 @@ def change_a_line(developer):
 def break_and_interrupt_builds(stage, developer):
     pins = developer.read_pins()
     developer.edit("Dockerfile", "CMD", "RUN echo the $((6 * 7))nd line; exit 3\nCMD")
-    assert "the 42nd line" in developer.asks("up --yes", 2).partition("was not built")[2]
+    assert "the 42nd line" in developer.asks("up --yes", 2).partition("could not build")[2]
     developer.edit("Dockerfile", "exit 3", "exec busybox sleep 4321")
     find = "grep -las 'sleep.432[1]' /proc/[0-9]*/cmdline | cut -d/ -f3"
     show = f"for p in $({find}); do cat /proc/$p/cgroup /proc/$p/oom_score_adj; cut -d' ' -f19 /proc/$p/stat; done"

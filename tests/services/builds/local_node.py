@@ -101,6 +101,9 @@ class LocalNode:
                 emit(line.decode().removesuffix("\n"))
         return self.process.returncode
 
+    def close(self):
+        pass
+
     def build(self, dockerfile, *, bases=None, spare_bytes=0, uses_cache=True, on_line=lambda _line: None, **settings):
         """Build the folder `context`, and store the image in `cache`. `settings` are fields of `Build`."""
         build = Build(IMAGE, "shop", ("shop-web",), str(self.context), "", dockerfile, **settings)

@@ -93,7 +93,7 @@ class BuildRun:
         if not isinstance(outcome.value, BuiltImage):
             reason = _explain_failure(outcome)
             lines = (f"    {line}" for line in self._last_lines)
-            raise PiclusterError("\n".join((f"{name} was not built on {node}, so nothing has changed: {reason}", *lines)))
+            raise PiclusterError("\n".join((f"{node} could not build {name}, so nothing has changed: {reason}", *lines)))
         is_same = outdated.present is not None and outdated.present.number == outcome.value.number
         self._say(f"✓ built {name} in {time.monotonic() - began_s:.0f} s{'; its image is unchanged' if is_same else ''}")
         return outcome.value
@@ -191,7 +191,7 @@ def rank_builders(surveys: Mapping[str, WorkshopSurvey]) -> list[str]:
     return sorted(surveys, key=lambda name: -surveys[name].memory_bytes * (2 if surveys[name].has_built else 1))
 
 
-def _explain_failure(outcome: Outcome[object]) -> str:
+def _explain_failure(outcome: Outcome[Value]) -> str:
     error = outcome.value
     if not isinstance(error, BuildError):
         return str(outcome.failure)
@@ -206,6 +206,6 @@ def _explain_failure(outcome: Outcome[object]) -> str:
         case Trouble.ROOM:
             return "it would have filled the card. The build cache was emptied. See what uses the space: picluster doctor"
         case Trouble.PODMAN:
-            return str(error) or "the build failed. Its last lines:"
+            return str(error) or "a step failed. The last lines:"
         case Trouble.NODE:
             return str(error)

@@ -8,6 +8,7 @@ signal ends all that it has started (man 7 pid_namespaces), and its mounts go wi
 from __future__ import annotations
 
 import os
+import resource
 import shlex
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -40,6 +41,13 @@ def read_free_memory(root: Path) -> int:
 def read_free_room(folder: Path) -> int:
     space = os.statvfs(folder)
     return space.f_bavail * space.f_frsize
+
+
+def list_inherited_limits() -> list[str]:
+    """Return options that give RUN the limits of this process. Podman 5 fails where it may not raise them."""
+    kinds = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPROC}
+    limits = {name: resource.getrlimit(kind)[1] for name, kind in kinds.items()}
+    return [f"--ulimit={name}={most}:{most}" for name, most in limits.items() if most != resource.RLIM_INFINITY]
 
 
 def run_within_limits(

@@ -159,7 +159,7 @@ def _complete_history(base: NodeImage) -> NodeImage:
     unlisted = len(settings["rootfs"]["diff_ids"] or ()) - sum(not entry.get("empty_layer") for entry in history)
     if unlisted <= 0 and all(entry.get("created") for entry in history):
         return base
-    history = [{**entry, "created": entry.get("created") or EPOCH} for entry in (*history, *[{}] * unlisted)]
+    history = [{**entry, "created": entry.get("created") or EPOCH} for entry in history] + [{"created": EPOCH}] * unlisted
     configuration = Blob(json.dumps({**settings, "history": history}).encode())
     manifest = json.loads(base.manifest)
     manifest["config"] |= {"digest": f"sha256:{configuration.digest}", "size": configuration.size}

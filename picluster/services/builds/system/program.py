@@ -20,7 +20,7 @@ from typing import Any
 from picluster.provision.remote.steps.images import VERSION
 from picluster.services.builds.protocol import BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
 from picluster.services.builds.system.context_copy import hash_files, update_copy
-from picluster.services.builds.system.limits import read_free_memory, read_free_room
+from picluster.services.builds.system.limits import list_inherited_limits, read_free_memory, read_free_room
 from picluster.services.builds.system.workshop import Workshop
 from picluster.services.card.system.stored_layers import name_image_file, read_layer_archive
 
@@ -139,7 +139,8 @@ class Build:
             for base in order.bases:
                 self._load_base(base)
             hide = _make_filter(secrets.values())
-            options = (*_write_inputs(workshop.in_memory, order, secrets), *BUILD_OPTIONS, *order.options, str(context))
+            options = (*_write_inputs(workshop.in_memory, order, secrets), *BUILD_OPTIONS, *list_inherited_limits())
+            options = (*options, *order.options, str(context))
             if not workshop.run_podman("build", *options, check=self._check, emit=lambda line: self._say(hide(line))):
                 self._check()
                 raise BuildError(Trouble.PODMAN)

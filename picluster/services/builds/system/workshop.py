@@ -99,7 +99,7 @@ class Workshop:
         """Tell whether it has succeeded. See `run_within_limits`."""
         places = (f"--root={self.store}", f"--runroot={self.in_memory}/run", f"--tmpdir={self.in_memory}/libpod")
         settings = ("--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--runtime=crun", "--events-backend=none")
-        environment = {**os.environ, "TMPDIR": str(self.folder / "tmp"), "LC_ALL": "C.UTF-8"}
+        environment = {**os.environ, "TMPDIR": str(self.folder / "tmp"), "PODMAN_IGNORE_CGROUPSV1_WARNING": "1"}
         return run_within_limits(("podman", *places, *settings, *arguments), environment, self._root, check, emit) == 0
 
     def _tidy_up(self, say: Callable[[str], None]) -> None:
