@@ -30,8 +30,6 @@ SHORTEST_SECRET_BYTES = 4
 BUILD_OPTIONS = (
     "--format=docker",  # the other format has no HEALTHCHECK
     *("--layers", "--force-rm", "--pull=never", "--identity-label=false"),
-    "--ignorefile=/dev/null",  # the controller has applied Docker's rules
-    "--runtime-flag=cgroup-manager=disabled",  # otherwise RUN would leave the limits
 )
 
 
@@ -184,7 +182,14 @@ class Build:
 def _write_inputs(folder: Path, order: BuildOrder, secrets: dict[str, bytes]) -> list[str]:
     """Return the options that name the files."""
     (folder / "Dockerfile").write_text(order.dockerfile, encoding="utf-8")
-    options = [f"--file={folder}/Dockerfile", f"--iidfile={folder}/id", f"--tag={order.image}"]
+    # The controller has applied Docker's rules. Given no pattern, Podman 4.3 would read those of the context.
+    (folder / "ignore").write_text("!*\n", encoding="ascii")
+    options = [
+        f"--file={folder}/Dockerfile",
+        f"--ignorefile={folder}/ignore",
+        f"--iidfile={folder}/id",
+        f"--tag={order.image}",
+    ]
     for number, (name, content) in enumerate(secrets.items()):
         (folder / f"secret-{number}").write_bytes(content)
         options.append(f"--secret=id={name},src={folder}/secret-{number}")

@@ -30,6 +30,12 @@ MOST_IMAGES = 150
 """Each instruction leaves one, and Podman reads them all to find a cached step."""
 LOCK_WAIT_S = 20.0
 """An interrupted build needs a moment to tidy up."""
+RUNTIME = """#!/bin/sh
+for word; do shift; set -- "$@" "$word"; [ "$word" != create ] || set -- "$@" --no-new-keyring; done
+exec crun --cgroup-manager=disabled "$@"
+"""
+"""With a control group of its own, RUN would leave the limits. A node that is a container itself cannot make keyrings, and
+`podman build` has no option for that."""
 NETWORK_CHOICE = "defaultNetworkBackend"
 
 
@@ -88,6 +94,8 @@ class Workshop:
             folder.mkdir(mode=0o700, exist_ok=True)
         self._unfinished.touch()
         sync_directory(self.folder)
+        (self.folder / "crun").write_text(RUNTIME, encoding="ascii")
+        (self.folder / "crun").chmod(0o700)
         with suppress(FileExistsError):  # Podman copies a step's secrets there, which must not reach the card
             (self.store / "overlay-containers").symlink_to(self.in_memory / "containers")
         with suppress(FileNotFoundError):  # both stores use one bridge
@@ -98,9 +106,10 @@ class Workshop:
     ) -> bool:
         """Tell whether it has succeeded. See `run_within_limits`."""
         places = (f"--root={self.store}", f"--runroot={self.in_memory}/run", f"--tmpdir={self.in_memory}/libpod")
-        settings = ("--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--runtime=crun", "--events-backend=none")
+        settings = ("--storage-driver=overlay", "--cgroup-manager=cgroupfs", "--events-backend=none")
+        command = ("podman", *places, *settings, f"--runtime={self.folder}/crun", *arguments)
         environment = {**os.environ, "TMPDIR": str(self.folder / "tmp"), "PODMAN_IGNORE_CGROUPSV1_WARNING": "1"}
-        return run_within_limits(("podman", *places, *settings, *arguments), environment, self._root, check, emit) == 0
+        return run_within_limits(command, environment, self._root, check, emit) == 0
 
     def _tidy_up(self, say: Callable[[str], None]) -> None:
         try:
