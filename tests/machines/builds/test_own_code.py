@@ -101,6 +101,7 @@ def deploy_on_debian_12(stage, developer):
     pi2.run("systemd-run", "--unit=busy", "flock", "/run/picluster-build.lock", "sleep", "infinity")
     assert "Successfully installed numerals" in developer.asks(f"{up} --yes", 0, most_s=600.0)
     pi2.run("systemctl", "stop", "busy")
+    developer.await_page("hello ")
     assert (developer.visit("/sign"), developer.list_builders(), len(developer.read_image_ids())) == ("hello I", ["pi1"], 1)
 
 
