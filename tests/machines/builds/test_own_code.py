@@ -123,6 +123,7 @@ def break_and_interrupt_builds(stage, developer):
     developer.edit("Dockerfile", "exit 3", "exec busybox sleep 4321")
     find = "grep -las 'sleep.432[1]' /proc/[0-9]*/cmdline | cut -d/ -f3"
     show = f"for p in $({find}); do cat /proc/$p/cgroup /proc/$p/oom_score_adj; cut -d' ' -f19 /proc/$p/stat; done"
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a run in the background would pass on that it ignores it
     with stage.begun("up", "--yes") as command:
         assert stage.says(command, "the 42nd line")
         limits = stage.pi("pi1").run("sh", "-c", show)
