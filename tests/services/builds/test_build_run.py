@@ -1,6 +1,8 @@
 """From an edit to a pin, with the real Podman on a node that is a folder."""
 
 import json
+import tempfile
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -12,12 +14,14 @@ from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.facts import Facts
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.remote.steps.images import VERSION
 from picluster.services.builds.commands.build_run import BuildRun
 from picluster.services.builds.commands.review import BuildReview, BuildScope
 from picluster.services.builds.pins import BASES
 from picluster.services.builds.system.workshop import Workshop
 from picluster.services.commands.container_images import open_container_images
 from tests.apps.compose.folder import HOME
+from tests.podman import Podman
 from tests.services.builds.local_node import ARCHITECTURE, BASE, IMAGE, NEEDS, local_node, make_base
 from tests.services.builds.test_review import APP
 
@@ -40,6 +44,19 @@ def node(monkeypatch):
         yield node
 
 
+def load(image, place):
+    """Give the image to another Podman as a node would, and return its ID there."""
+    (place / "image").mkdir()
+    files = {
+        "version": VERSION,
+        "manifest.json": image.manifest,
+        **{one.digest: b"".join(one.pieces()) for one in image.parts},
+    }
+    for name, content in files.items():
+        (place / "image" / name).write_bytes(content)
+    return Podman(place).run("podman", "pull", "--quiet", f"dir:{place}/image").strip()
+
+
 def deploy(node, script, *, is_forced=False):
     """Build what `up` would, and return the list of images."""
     (node.context / "app").write_text(script)
@@ -53,7 +70,8 @@ def deploy(node, script, *, is_forced=False):
     with NodePool(lambda _node: node, Prompts(watcher)) as pool:
         session = SimpleNamespace(pool=pool, inventory=inventory, watcher=watcher)
         BuildRun(session, images, is_quiet=False).build_and_pin(review.outdated)
-    assert images.find_obtainable_image(IMAGE, facts["pi1"])
+    image = images.find_obtainable_image(IMAGE, facts["pi1"])
+    assert load(image, Path(tempfile.mkdtemp(dir=node.place))) == image.number
     return json.loads(path.with_suffix(".images.json").read_text())
 
 

@@ -32,6 +32,6 @@ def describe_lost_images(session: Session, answering: Collection[str]) -> Iterat
         try:
             read_source(build, session.path)
         except PiclusterError as error:
-            yield f"! {build.app} needs its source, since its image is lost. {error}. Then run picluster recover again"
+            yield f"! {build.app} needs its source, since its image is lost. {error}"
         else:
             yield f"{build.app} is built again from {build.context}, since its image is lost"
