@@ -44,6 +44,8 @@ def _install_python(root):
     (root / "usr/lib/python3.13/EXTERNALLY-MANAGED").unlink()
     (root / "usr/bin/python").symlink_to("python3")
     (root / "usr/bin/env").symlink_to("busybox")
+    authority = min((root / "usr/share/ca-certificates").rglob("*.crt"))  # pip does not start without one
+    (root / "etc/ssl/certs/ca-certificates.crt").write_bytes(authority.read_bytes())
 
 
 PYTHON = image("python:3.13-slim", ("python3", "python3-pip", "python3-psycopg2"), _install_python, Entrypoint=[])
