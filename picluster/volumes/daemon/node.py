@@ -99,6 +99,9 @@ class SnapshotStorage(Protocol):
         `name` and `other` are the names of the snapshots; "live" means the data in use.
         """
 
+    def lacks_data_before_trial(self, volume: Volume, name: str) -> bool:
+        """Return whether the services write to the subvolume of a trial, and `live` has changes beyond the snapshot."""
+
     def limit_card_share(self, volume: Volume, is_limited: bool) -> None:
         """Set or lift the limit that keeps the volume's large writes from holding up others on the card.
 

@@ -115,9 +115,10 @@ class SnapshotRounds:
                 self._unchanged = (self._turn.latest_snapshot, now_ns)
                 return
             regular_ns = min((copy.due_ns for copy in self._turn.copies.values() if not copy.problem), default=now_ns)
-            # An update waits until its data is on the other nodes.
-            is_updated = bool(self._turn.latest_snapshot) and not files.have_same_version(
-                self._volume, self._turn.latest_snapshot, "live"
+            # An update waits until its data is on the other nodes. For a rollback they need all from before its trial.
+            is_updated = bool(latest := self._turn.latest_snapshot) and (
+                not files.have_same_version(self._volume, latest, "live")
+                or files.lacks_data_before_trial(self._volume, latest)
             )
             if self._prompt_rounds.note_change(now_ns, regular_ns) or is_updated:
                 self._request_early_round()

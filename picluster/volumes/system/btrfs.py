@@ -341,6 +341,12 @@ class VolumeFiles:
             self._get_mount_point(volume) / other
         )
 
+    def lacks_data_before_trial(self, volume: Volume, name: str) -> bool:
+        """Return whether the services write to the subvolume of a trial, and `live` has changes beyond the snapshot."""
+        top = self._get_mount_point(volume)
+        is_on_trial = not Path(volume.path).samefile(top / "live")
+        return is_on_trial and read_transactions(top / "live").changed > read_transactions(top / name).changed
+
     def set_aside(self, volume: Volume, prefix: str = "") -> str:
         """Keep the data that a service has used here, since another node has written since. Return its new path, or an empty
         string if there is no such data. Only a `prefix` lets it expire (`picluster.volumes.rules.kept_names`)."""

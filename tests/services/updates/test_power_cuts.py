@@ -171,10 +171,13 @@ def test_a_replica_gets_nothing_that_a_running_database_writes_until_the_trial_h
         copy = second.place / "diary" / names[-1]
         return Version.from_mark(read_version_mark(copy)).digest, (copy / "file").read_text()
 
-    in_trial = []
-    first.update(succeeds=succeeds, running=RUNNING, meanwhile=lambda: in_trial.append(send()))
+    def is_round_due():
+        return first.files.lacks_data_before_trial(first.volume, names[-1])
+
+    seen = [is_round_due()]
+    first.update(succeeds=succeeds, running=RUNNING, meanwhile=lambda: seen.extend((is_round_due(), send(), is_round_due())))
     before = ("old", "old, and only in the page cache")
-    assert in_trial == [before]
+    assert seen == [False, True, before, False]
     assert send() == first.start(1) == (("new", "new") if succeeds else before)
     first.write(b"later")
     assert send() == second.start(2) == ("new" if succeeds else "old", "later")

@@ -35,6 +35,7 @@ class Disk:
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
         self.kept_prefixes = []
         self.is_turn_readable = True
+        self.is_on_trial = False
         self.mounted, self.used_percent, self.noted = False, 0, Lineage()
         self.in_spool = ""
         """The one of `copies` that is not applied."""
@@ -92,6 +93,9 @@ class Disk:
         return self.copies[name].count("update") == ((self.live or []) if other == "live" else self.copies[other]).count(
             "update"
         )
+
+    def lacks_data_before_trial(self, volume, name):
+        return self.is_on_trial and self.has_changes_since(volume, name)
 
     def size_mb(self, _volume):
         return 150

@@ -96,6 +96,15 @@ def test_the_first_snapshot_of_a_version_and_the_last_one_of_a_turn_are_applied(
     assert not home.disks["pi2"].in_spool
 
 
+def test_the_data_from_before_a_trial_is_copied_at_once_although_the_volume_stays_open():
+    home = Home()
+    home.play(300, write_every_s=1)
+    assert not home.is_copied()
+    home.disks["pi1"].is_on_trial = True
+    home.play(1)
+    assert home.is_copied()
+
+
 @pytest.mark.parametrize("seconds", range(10, 55, 5))
 def test_no_node_needs_a_whole_copy_after_a_takeover(seconds):
     """A rehearsal has applied one spool out of turn, and the last round reaches one node only."""
