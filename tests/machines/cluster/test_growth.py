@@ -315,6 +315,7 @@ def test_a_dead_voter_is_swapped_and_other_edits_wait(stage):
         owner = story.owner
         story.found(notes="pi3,pi1")
         owner.types("up --yes")
+        owner.types("backup")
         story.add_spare("pi4")
         story.settle()
         stage.world.cut("pi3")
@@ -324,7 +325,6 @@ def test_a_dead_voter_is_swapped_and_other_edits_wait(stage):
         owner.types("node remove pi3 --gone --yes")
         story.check_swapped("pi3", "pi4")
         assert "shop" not in stage.pi("pi1").run("cat", "/etc/picluster/cluster.toml")
+        owner.types("backup notes")
         stage.world.cut("pi1")
         story.client.check()
-        owner.types("backup --new-repository", codes=(0, 1))
-        assert re.search(BACKUP_ID, owner.types("backup notes --list"))

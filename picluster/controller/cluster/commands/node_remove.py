@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
@@ -98,7 +99,9 @@ def show_plan(editor: MembershipEditor, options: RemoveOptions) -> Emptying:
     backups = None
     if situation.inventory.backup and situation.inventory.backup.node == name:
         backups = plan_backup_move(editor.session.pool, predict_replicas(situation, plan), name)
-    if backups and backups.obstacle and (name in situation.reached or not backups.target):
+    if backups and backups.target and options.gone:
+        backups = replace(backups, obstacle=f"{name} is gone")
+    if backups and backups.obstacle and (name in situation.holdings or not backups.target):
         obstacles.append(f"the backups cannot be copied: {backups.obstacle}. Fix that, or set another `to` in [backup]")
     if options.reset and (floating := find_given_up_address(editor.session.inventory, name)):
         undo = f"picluster float {floating.address} --undo"
