@@ -76,7 +76,7 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
         members.remove_node(name)
         forget_host_key(path, name)
         report = editor.apply_plan(emptying.settings)
-        if report and emptying.plan.volumes:
+        if report and emptying.plan.volumes and not (emptying.backups and emptying.backups.obstacle):
             editor.relist_backups(report)
         emptying.await_records()
     if is_reached:
