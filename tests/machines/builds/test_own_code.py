@@ -1,4 +1,4 @@
-"""Follows docs/guides/own-code.md. pi1 has Debian 12, and pi2 has Debian 13."""
+"""Follows docs/guides/own-code.md. pi1 has Debian 12, and pi2 has Debian 13. Neither has Podman yet."""
 
 import json
 import re
@@ -131,7 +131,9 @@ def break_and_interrupt_builds(stage, developer):
         stage.ended(command)
     assert re.search(r"(?s)/picluster-build-[\d-]+\.scope\n.*1000\n19$", limits), limits
     stage.until(lambda: not stage.pi("pi1").run("sh", "-c", find, check=False), "the build has ended")
+    stage.until(lambda: "unfinished" not in stage.pi("pi1").run("ls", WORKSHOP), "it has tidied up")
     assert (developer.read_pins(), developer.visit()) == (pins, "welcome I")
+    assert developer.list_builders() == ["pi1"], "the cache has stayed"
     developer.edit("Dockerfile", "RUN echo the $((6 * 7))nd line; exec busybox sleep 4321\n", "")
 
 
@@ -178,7 +180,20 @@ def build_a_here_document_on_a_newer_base(developer, registry):
     assert (developer.visit(), developer.list_builders(), len(developer.read_image_ids())) == ("new1 I", ["pi2"], 1)
 
 
-@fresh(3, powered=False, prepared=True, hardware=Hardware(debian=13, releases={"pi1": 12}), most_s=1_800.0)
+def recover_without_any_copy_of_the_image(stage, developer):
+    developer.asks("backup", 0)
+    shutil.rmtree(stage.desk / ".cache/picluster/containers")
+    for name in ("pi1", "pi2"):
+        stage.world.flash(name, card_of(stage, name))
+    stage.world.boot_all()
+    hidden = (developer.folder / "Dockerfile").rename(stage.desk / "elsewhere")
+    assert "guestbook needs its source" in developer.asks("recover --dry-run")
+    hidden.rename(developer.folder / "Dockerfile")
+    developer.asks("recover --yes", 0, most_s=600.0)
+    developer.await_page("new1 I")
+
+
+@fresh(3, powered=False, hardware=Hardware(debian=13, releases={"pi1": 12}), most_s=1_800.0)
 def test_the_guide_deploys_edits_and_survives_a_power_cut_a_crash_and_a_new_card(stage):
     developer = Developer(stage, begin(stage)[0])
     registry = images.Registry(POSTGRES, PYTHON)
@@ -191,3 +206,4 @@ def test_the_guide_deploys_edits_and_survives_a_power_cut_a_crash_and_a_new_card
         deploy_a_crash(developer)
         replace_the_builder_from_a_computer_without_the_image(stage, developer)
         build_a_here_document_on_a_newer_base(developer, registry)
+        recover_without_any_copy_of_the_image(stage, developer)

@@ -119,6 +119,7 @@ class Workshop:
         # Podman syncs its lists, but not the files of layers.
         if is_kept and try_program("sync", "--file-system", self.store).code == 0:
             self._unfinished.unlink()
+            sync_directory(self.folder)
         else:
             self._empty()
 
