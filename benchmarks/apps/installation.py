@@ -39,7 +39,7 @@ def install_apps(stage: FreshStage, row: Row, registry: Images) -> float:
     if DOCKER in stage.world.stack.names:
         with serving(registry, stage.world.machine(DOCKER)):
             for name, address in _assign_addresses(row, FIRST_DOCKER_ADDRESS).items():
-                _copy_to_docker(stage, name, address)
+                copy_to_docker(stage, name, address)
             run_compose(stage.world, "up --detach")
     with serving(registry, stage.world.controller):
         for name, address in _assign_addresses(row, FIRST_ADDRESS).items():
@@ -67,7 +67,7 @@ def _write_files(stage: FreshStage, name: str) -> None:
         (folder / "compose.yml").write_text(with_log.format(registry=f"127.0.0.1:{PORT}"))
 
 
-def _copy_to_docker(stage: FreshStage, name: str, address: str) -> None:
+def copy_to_docker(stage: FreshStage, name: str, address: str) -> None:
     """Each app gets an address of its own there too, since their ports would clash."""
     pi = stage.pi(DOCKER)
     pi.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
