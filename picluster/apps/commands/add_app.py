@@ -20,13 +20,13 @@ from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.docker_tools import has_only_tools
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
+from picluster.apps.repeated_loads import load, reusing_loads
 from picluster.apps.routes.decisions import describe_route_decisions
 from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file
-from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.app_facts import describe_app
 from picluster.inventory.commands.inventory_option import format_up_command
@@ -36,6 +36,7 @@ from picluster.services.links.calls import list_distant_partners
 from picluster.services.links.machine_ports import describe_localhost
 
 
+@reusing_loads()
 def add_app(
     path: Path,
     compose: Path,

@@ -198,10 +198,11 @@ def warn_of_split_folders(table: Table, app: AppSource, earlier_apps: Sequence[A
 
     Return the severity and text for the app's verdict, or None if there is nothing to add.
     """
-    other_folders = [(other, other_folder) for other in earlier_apps for other_folder in other.data]
-    for folder, (other, other_folder) in product(app.data, other_folders):
-        place, outer = sorted((app.docker_path_of(folder), other.docker_path_of(other_folder)), key=len, reverse=True)
-        if folder.origin and other_folder.origin and folder.volume != other_folder.volume and is_within(place, outer):
+    folders = [(folder, app.docker_path_of(folder)) for folder in app.data if folder.origin]
+    other_folders = [(other, one, other.docker_path_of(one)) for other in earlier_apps for one in other.data if one.origin]
+    for (folder, path), (other, other_folder, other_path) in product(folders, other_folders):
+        place, outer = (path, other_path) if len(path) >= len(other_path) else (other_path, path)
+        if folder.volume != other_folder.volume and is_within(place, outer):
             problem = f"{other.name} mounts {place} too, but each has its own files there"
             fix = (
                 "Add it to shares if it is on a NAS. Otherwise give both apps the same address, and use the volumes key to "

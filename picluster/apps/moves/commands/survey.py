@@ -21,13 +21,13 @@ from picluster.apps.links.plan import LinkPlan
 from picluster.apps.mounts.local_projects import include_apps
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
+from picluster.apps.repeated_loads import load, reusing_loads
 from picluster.apps.routes.decisions import RouteOutcome
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory import load
 from picluster.inventory.images.known_images import read_known_images
 from picluster.services.links.machine_ports import describe_localhost
 
@@ -211,6 +211,7 @@ class FolderSurvey(Survey):
                 containers += [replace(container, project=name) for container in imported.labelled]
         self._routes = read_routes(containers)
 
+    @reusing_loads()
     def propose(self, project_names: Sequence[str]) -> Proposal:
         proposal = super().propose(project_names)
         proposal.notes[""] = list(describe_localhost(proposal.inventory, [app.name for app in proposal.apps]))
