@@ -76,7 +76,8 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
         members.remove_node(name)
         forget_host_key(path, name)
         report = editor.apply_plan(emptying.settings)
-        if report and emptying.plan.volumes and not (emptying.backups and emptying.backups.obstacle):
+        has_lost_backups = bool(emptying.backups and emptying.backups.obstacle)
+        if report and emptying.plan.volumes and not has_lost_backups:
             editor.relist_backups(report)
         emptying.await_records()
     if is_reached:
@@ -87,6 +88,8 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
         )
     is_key_settled = is_reached or offer_key_rotation(path, options, may_ask=is_complete(report))
     warn_of_even_voters(path)
+    if has_lost_backups:
+        show_message(f"! The backups were lost with {name}. To make new ones now: picluster backup --new-repository")
     return 0 if is_complete(report) and is_forgotten and is_key_settled and (is_reached or not reset) else 1
 
 
