@@ -35,6 +35,7 @@
 ##   make bench-failover     * downtime of four real apps after a power cut, beside docker start
 ##   make bench-apps         * many apps: failover, CPU and card wear, beside Docker Compose
 ##   make bench-idle         * what each daemon starts, asks and writes while nothing happens
+##   make bench-commands     * each everyday command on a small and a large cluster, beside Docker Compose or ssh
 ##   make bench-provisioning * fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run
 ##   make bench-cards          ten cards from one image: time and disk beside ten plain decompressing copies
 ##   make bench-jobs         * one big job on 2 to 8 virtual Pis, beside GNU parallel by hand
@@ -201,6 +202,11 @@ bench-idle: $(VENV)/dev
 bench-app-edit: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
 	@$(BIN)/python -m benchmarks.apps.edit $(ARGS)
+
+.PHONY: bench-commands
+bench-commands: $(VENV)/dev
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
+	@$(BIN)/python -m benchmarks.commands $(ARGS)
 
 bench-provisioning: $(VENV)/console
 	@$(BIN)/python -m benchmarks.provisioning $(ARGS)

@@ -14,6 +14,7 @@ Generate the script again after you upgrade picluster.
 
 from __future__ import annotations
 
+import gc
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -126,6 +127,7 @@ class CompletionOptions(Options):
 
 def run(options: CompletionOptions) -> int:
     """Print the completion script for the chosen shell."""
+    gc.set_threshold(100_000)  # importing all verbs makes many objects, and almost no garbage
     print({"bash": build_bash_script, "zsh": build_zsh_script, "fish": build_fish_script}[options.shell](collect_offers()))
     return 0
 
