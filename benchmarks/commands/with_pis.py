@@ -13,7 +13,7 @@ from timeit import timeit
 from benchmarks.apps.edit import APP, run_measurement, time_edit
 from benchmarks.apps.installation import FIRST_ADDRESS, FIRST_DOCKER_ADDRESS, copy_to_docker
 from benchmarks.apps.rows import MET, NOT_MEASURED
-from benchmarks.apps.world import DOCKER, HOLDER, SUCCESSOR, WorldWithDocker, run_beside_docker, run_compose
+from benchmarks.apps.world import DOCKER, HOLDER, SUCCESSOR, ClusterStage, WorldWithDocker, run_beside_docker, run_compose
 from benchmarks.commands.inputs import Size, draw_app_names, draw_variables
 from benchmarks.commands.report import Samples, Timing
 from picluster.core.model.inventory import DEFAULT_PORT
@@ -23,7 +23,7 @@ from picluster.lab.booted.machines import run_world
 from picluster.lab.booted.root_system import ensure_root_system
 from picluster.lab.booted.stock_system import Card
 from tests.machines.support import many_apps
-from tests.machines.support.fresh import YES, FreshStage, new, put_cards_in
+from tests.machines.support.fresh import YES, new, put_cards_in
 from tests.machines.support.image_server import PORT, serving
 from tests.ordinary_days.twin import SYSTEM
 from tests.scenarios.stage import Setting
@@ -48,7 +48,7 @@ REPORTS = ("status", "events", "volumes", "doctor", "update")
 class Bench:
     """The lab has two more Pis than the cluster: Docker's, and the one for `node add`."""
 
-    def __init__(self, stage: FreshStage, size: Size, samples: Samples) -> None:
+    def __init__(self, stage: ClusterStage, size: Size, samples: Samples) -> None:
         self._stage = stage
         self._size = size
         self._samples = samples
@@ -165,7 +165,7 @@ class Bench:
 def measure_with_pis(size: Size, chance: random.Random, runs: int, samples: Samples, hardware: Hardware) -> int:
     """Return the exit code. Raises LabError."""
 
-    def measure(stage: FreshStage) -> int:
+    def measure(stage: ClusterStage) -> int:
         bench = Bench(stage, size, samples)
         bench.boot()
         registry = many_apps.registry()
