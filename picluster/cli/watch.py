@@ -31,7 +31,9 @@ from picluster.agent.commands.observer_session import (
     observe_cluster,
     open_feed,
 )
+from picluster.agent.observation.event_list import EventList
 from picluster.agent.observation.observer import SnapshotFeed
+from picluster.agent.observation.snapshot_diff import SnapshotDiff
 from picluster.agent.requests import GetOwnNode
 from picluster.core.conditions.cluster import build_status_json
 from picluster.core.console.command import Command
@@ -177,14 +179,21 @@ class LocalAgentFeed:
     def __init__(self, run_dir: Path) -> None:
         self._run_dir = run_dir
         self._asked_s = time.monotonic()
-        self._latest = read_local_status(run_dir).cluster
+        self._diff = SnapshotDiff()
+        self._events = EventList()
+        self._latest = self._read_snapshot(arriving=True)
+
+    def _read_snapshot(self, *, arriving: bool = False) -> ClusterSnapshot:
+        """The events are those that any computer shows, in place of the agent's own log."""
+        snapshot = read_local_status(self._run_dir).cluster
+        return replace(snapshot, events=self._events.add(self._diff.compare(snapshot, arriving=arriving), time.time()))
 
     def latest(self) -> ClusterSnapshot:
         """Return the local agent's snapshot, fetched at most once a second, or the last one marked as outdated if that
         fails."""
         if time.monotonic() - self._asked_s >= REFRESH_S:
             try:
-                self._latest = read_local_status(self._run_dir).cluster
+                self._latest = self._read_snapshot()
             except ControlError as error:
                 self._latest = replace(self._latest, notices=(f"this is the last known state: {error}",), outdated=True)
             self._asked_s = time.monotonic()

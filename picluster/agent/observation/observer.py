@@ -9,7 +9,6 @@ from __future__ import annotations
 import select
 import threading
 import time
-from bisect import insort
 from collections import deque
 from collections.abc import Callable, Iterable
 from random import Random
@@ -17,6 +16,7 @@ from random import Random
 from picluster import __version__
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.messenger import Identity, Messenger
+from picluster.agent.observation.event_list import EVENTS_KEPT, EventList
 from picluster.agent.observation.last_takeovers import LastTakeovers
 from picluster.agent.observation.listening import Gap, Listening, Subnets
 from picluster.agent.observation.snapshot_builder import PeerReport, collect_peer_reports, take_snapshot
@@ -26,11 +26,10 @@ from picluster.core.interfaces import Beacon, Clock, Datagrams
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.messages import Heartbeat
-from picluster.core.model.snapshot import ClusterSnapshot, EventView
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
 
-EVENTS_KEPT = 100
 SNAPSHOT_INTERVAL_S = 0.1
 """Interval of a feed's snapshots."""
 RELOAD_INTERVAL_S = 1.0
@@ -63,8 +62,7 @@ class Observer:
         self._listening = Listening(self._started_ns, ports.list_subnets)
         self._last_takeovers = LastTakeovers()
         self._diff = SnapshotDiff()
-        self._events: list[tuple[float, EventView]] = []
-        """The events with their wall-clock time, in the order in which they happened, not in which they were noticed."""
+        self._events = EventList()
         self._log_messages: deque[str] = deque(maxlen=EVENTS_KEPT)
         self._log_handler = EventLogHandler(self._log_messages.append)
         self.use_inventory(inventory, keyring)
@@ -143,20 +141,8 @@ class Observer:
         )
         arriving = listened_ns < ARRIVAL_NS
         remarks = [ClusterChange(Severity.WARNING, self._log_messages.popleft()) for _ in range(len(self._log_messages))]
-        for news in (*remarks, *self._diff.compare(snapshot, arriving=arriving)):
-            self._record_event(wall_s - news.ago_s, news)
-        events = tuple(event for _, event in self._events)
+        events = self._events.add((*remarks, *self._diff.compare(snapshot, arriving=arriving)), wall_s)
         return replace(snapshot, events=events, observer_fault=gap.value if gap else "")
-
-    def _record_event(self, wall_s: float, news: ClusterChange) -> None:
-        """Insert a change into the list of events by its wall-clock time, and drop the oldest ones beyond the limit.
-
-        `wall_s` is the Unix time of the change, which is shown as local time.
-        """
-        clock = time.strftime("%H:%M:%S", time.localtime(wall_s))
-        event = EventView(f"{clock}.{int(wall_s * 10) % 10}", news.severity, news.text)
-        insort(self._events, (wall_s, event), key=lambda entry: entry[0])
-        del self._events[:-EVENTS_KEPT]
 
     def close(self) -> None:
         """Tell the agents that this observer leaves, and close its sockets and its log handler."""
