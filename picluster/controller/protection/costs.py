@@ -66,13 +66,17 @@ def describe_costs(costs: Iterable[Cost]) -> list[str]:
 
 def advise_on_voters(inventory: Inventory, dead: Collection[str] = ()) -> str:
     """Return what is wrong with an even number of voters, and the cure; or an empty string."""
-    count = len(inventory.configuration.electorate)
+    problem = describe_even_voters(len(inventory.configuration.electorate))
+    return problem and f"{problem}. {_advise_on_next_voter(inventory, dead)}"
+
+
+def describe_even_voters(count: int) -> str:
+    """Return an empty string if the count is odd."""
     if count % 2:
         return ""
-    problem = (
+    return (
         "with two voters, all apps stop if either fails" if count == 2 else f"{count} voters are no safer than {count - 1}"
     )
-    return f"{problem}. {_advise_on_next_voter(inventory, dead)}"
 
 
 def _advise_on_next_voter(inventory: Inventory, dead: Collection[str]) -> str:

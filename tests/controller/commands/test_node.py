@@ -113,6 +113,24 @@ def test_without_a_terminal_nothing_is_done_unless_somebody_said_so(home: Path) 
 
 
 @pytest.mark.scenario
+@pytest.mark.parametrize(
+    ("voters", "words", "warning"),
+    [
+        (NAMES, ("pi4", "--voter"), "! 4 voters are no safer than 3"),
+        (NAMES, ("nas", "--witness"), "! 4 voters are no safer than 3"),
+        (NAMES[:1], ("pi2", "--voter"), "! with two voters, all apps stop if either fails"),
+        (NAMES[:1], ("pi1", "--voter"), ""),
+        (NAMES, ("pi4",), ""),
+    ],
+)
+def test_a_vote_that_makes_the_number_even_is_named_before_the_question(home: Path, voters, words, warning) -> None:
+    home.write_text(f"{home.read_text()}[quorum]\nvoters = {list(voters)}\n")
+    said = picluster(home, "node", "add", *words).stderr
+    before_question, question, _ = said.partition("there is no terminal for confirmation")
+    assert question
+    assert [line for line in before_question.splitlines() if line.startswith("!")] == ([warning] if warning else [])
+
+
 def test_a_key_is_not_changed_where_a_node_is_not_reached(home: Path) -> None:
     key = Secrets(home.with_suffix(".secrets")).cluster_key_path
     before = key.read_text()

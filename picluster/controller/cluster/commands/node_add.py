@@ -16,6 +16,7 @@ from picluster.controller.cluster.commands.node_set_up import (
 )
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.plan.commands.up_settings import UpSettings
+from picluster.controller.protection.costs import describe_even_voters
 from picluster.core.balance import BALANCE_COMMAND
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
@@ -41,15 +42,20 @@ def run_add(options: AddOptions) -> int:
     """Ask for confirmation, add the node to the cluster, and return the exit code."""
     path = find_inventory(options.inventory)
     with lock_cluster(path, "node add"):
-        if not confirm(describe_addition(path, options.node, voter=options.voter), yes=options.yes):
+        inventory = read_for_nodes(path)[0]
+        votes = options.voter or (options.witness and inventory.node(options.node) is None)
+        voters = inventory.configuration.voters
+        # The gateway stops breaking ties with any new vote.
+        if votes and options.node not in voters and (problem := describe_even_voters(len(voters) + 1)):
+            show_message(f"! {problem}")
+        if not confirm(describe_addition(path, inventory, options.node, voter=options.voter), yes=options.yes):
             show_message(NOTHING_DONE)
             return 0
         return add_node(path, options)
 
 
-def describe_addition(path: Path, name: str, *, voter: bool) -> str:
+def describe_addition(path: Path, inventory: Inventory, name: str, *, voter: bool) -> str:
     """Return the question that `node add` asks first."""
-    inventory = read_for_nodes(path)[0]
     if inventory.node(name) is None:
         return f"Add {name} to {path}{' and give it a vote' * voter}?"
     action = "Give it a vote" if voter and name not in inventory.configuration.voters else "Set it up"
