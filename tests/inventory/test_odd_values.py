@@ -132,6 +132,21 @@ def test_no_inventory_ends_in_a_traceback(seed):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("wrong", ['"x:y"', "[]", "1979-05-27"])
+def test_no_single_wrong_value_ends_in_a_traceback(wrong):
+    """Without sites, the services get names in .local of their own."""
+    text = CLUSTER.partition("[sites]")[0] + SERVICES.partition("[sites.")[0]
+    load(text, "home.toml")
+    refused = 0
+    for found in re.finditer(f"(?=({VALUE.pattern}))", text):
+        try:
+            load(text[: found.start(1)] + wrong + text[found.end(1) :], "home.toml")
+        except PiclusterError:
+            refused += 1
+    assert refused > 10
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("file", RECIPES, ids=lambda file: file.stem)
 def test_no_recipe_ends_in_a_traceback(file):
     random, text = Random(file.stem), file.read_text(encoding="utf-8")

@@ -220,7 +220,7 @@ def _read_seeds(section: Table) -> Iterator[Seed]:
 
 def _read_check(section: Table) -> tuple[Check | None, tuple[str, ...]]:
     """Return the section's health check, and the command that it runs inside the container, which is empty without `inside`.
-    The check is None unless `check` names exactly one kind. Mistakes are recorded in `section`."""
+    The check is None unless `check` names exactly one kind and a target. Mistakes are recorded in `section`."""
     table = section.find_section("check")
     if table is None:
         return None, ()
@@ -239,7 +239,8 @@ def _read_check(section: Table) -> tuple[Check | None, tuple[str, ...]]:
         timeout_s=table.read_integer("timeout_s", 1, 60, defaults.timeout_s),
         failures=table.read_integer("failures", 1, 100, defaults.failures),
     )
-    return check, _read_command(table, "inside", '["pg_isready", "-q"]')
+    is_valid = check.target or "inside" in table
+    return check if is_valid else None, _read_command(table, "inside", '["pg_isready", "-q"]')
 
 
 def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
