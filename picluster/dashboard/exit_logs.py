@@ -46,7 +46,7 @@ class ExitLogs:
         command = self._command
         if command is None or self._asked is None:
             return
-        if command.question and not self._has_asked_user:
+        if command.question:  # at each turn: Python misses a signal that comes between its prompt and its read
             self._has_asked_user = True
             command.interrupt()
         if command.code is not None:
