@@ -46,6 +46,19 @@ TARGETS = {
         "agent/hosting/test_data_handovers.py agent/hosting/test_dead_connections.py agent/hosting/test_readiness.py "
         "agent/hosting/test_services.py agent/hosting/test_waiting_clients.py",
     ),
+    "builds": Target(
+        "services/build_source/source.py services/builds/commands/review.py services/builds/commands/build_run.py "
+        "services/builds/system/limits.py",
+        "services/build_source services/builds",
+    ),
+    "swaps": Target(
+        "controller/emptying/plan.py controller/protection/costs.py backup/relocation.py",
+        "controller/emptying controller/protection backup/test_relocation.py",
+    ),
+    "local names": Target(
+        "sites/local_names.py discovery/name_claims.py",
+        "sites/test_local_names.py sites/test_name_redirects.py discovery/test_name_claims.py",
+    ),
     "balance": Target("core/balance.py", "controller/commands/test_balance.py controller/commands/test_unused_nodes.py"),
     "slow starts": Target("core/slow_starts.py", "core/test_slow_starts.py"),
     "apps/add": Target(
