@@ -68,7 +68,7 @@ def test_after_an_undone_change_the_ports_that_run_are_probed(keys, running):
     sent = Services((ServiceReport("wiki", RUNNING, ports=running),))
     [fragment] = split_into_fragments(sent)
     [report] = Reassembly().add(Envelope("pi1", 1, "pi3", 1, 0, fragment), fragment).reports
-    view = replace(once(), nodes=(_build_service_node_view("pi1", report, None),))
+    view = replace(once(), nodes=(_build_service_node_view("pi1", report, None, None),))
     inventory = load(HOME + keys, "home.toml")
     ways = list_ways(inventory, cluster(view, **ENDPOINTS), "pi3")
     assert {place for way in ways for place in way.places} - DECOYS == {("192.0.2.50", port) for port in running}
