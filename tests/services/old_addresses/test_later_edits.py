@@ -6,9 +6,10 @@ NetworkManager and netplan are in `machines/addresses/test_network_managers.py`.
 import json
 import shlex
 import subprocess
-import sys
 
 import pytest
+
+from tests.support.python import NODE_PYTHON
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "unshare", "ip", "networkctl", "dbus-daemon")]
 
@@ -45,7 +46,7 @@ def run_on_pi(*lines):
     unshare = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
     script = "\n".join((PI, *lines))
     done = subprocess.run(
-        [*unshare, "sh", "-ec", script, sys.executable], check=False, capture_output=True, text=True, timeout=120
+        [*unshare, "sh", "-ec", script, NODE_PYTHON], check=False, capture_output=True, text=True, timeout=120
     )
     assert done.returncode == 0, done.stderr
     return done.stdout
@@ -57,7 +58,7 @@ def test_an_address_of_another_network_is_refused_and_one_of_the_present_network
         f"sed -i 's/192[.]168[.]1[.]/192.168.8./' {COPY}; cp {COPY} /run/edited",
         "if program share 192.168.1.11 2>&1; then exit 1; fi",
         "networkctl reload; has 192.168.8.21/24",
-        "for action in share restore; do if program $action 2>&1; then exit 1; fi; done",
+        "for action in share return; do if program $action 2>&1; then exit 1; fi; done",
         f"cmp {COPY} /run/edited",
         "program share 192.168.8.11; program return 192.168.8.11; program keep; boot; has 192.168.8.11/24",
         f"grep Gateway {COPY}",
