@@ -1,5 +1,6 @@
 """Runs pytest in a fork of this process, which has loaded the libraries already, but nothing that is mutated."""
 
+import ctypes
 import gc
 import importlib
 import os
@@ -25,6 +26,8 @@ STACK_BYTES = 1 << 20
 """Stacks count towards that limit, and the usual 8 MB would end tests with hundreds of threads."""
 TIDYING_S = 10.0
 """For the fixtures of a run that is broken off."""
+PIDFD_OPEN = 434
+"""The builds of Python that uv and conda install lack `os.pidfd_open` (man 2 pidfd_open)."""
 COLLECTION = ""
 """In place of a test's name: what happens for all tests."""
 
@@ -64,7 +67,7 @@ def run(files, deadline_s, limits=None):
             _be_pytest(files, _Plugin(writer, limits))
         finally:
             os._exit(0)
-    ended = os.pidfd_open(child)
+    ended = ctypes.CDLL(None).syscall(PIDFD_OPEN, child, 0)
     try:
         return _listen(reader, ended, deadline_s, limits or {})
     finally:
