@@ -81,7 +81,7 @@ EDITS = {
     "a tie-breaker": GATEWAY.replace(', "pi3"]', ']\ntwo_node = "gateway"'),
 }
 UNREAD = {
-    Inventory: {"system", "settings", "backup"},
+    Inventory: {"system", "backup"},
     Configuration: set(),
     FloatingAddress: {"drained", "leads_to_sites"},
     Node: {"mac", "switch", "power_strip", "access", "settings", "new_address"},
