@@ -233,7 +233,7 @@ def test_the_decoy_is_silent_while_podman_fails_to_restore_its_rules(tmp_path, n
     node.restore()
     assert node.scripts.take_calls().count("podman network reload wiki") == reloads
     assert any("dport 7652" in line for line in node.observe()) == has_decoy
-    node.run(f"{node.scripts.path} clean-up wiki")
+    node.run_unit(write_inventory(tmp_path), "clean-up")
     assert any("dport 7652" in line for line in node.observe())
 
 
