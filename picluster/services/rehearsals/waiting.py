@@ -9,6 +9,7 @@ from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.services import advise_on_failed_rehearsal
 from picluster.core.conditions.successors import Succession, predict_service_succession
+from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_takeover
@@ -58,10 +59,21 @@ def wait_for_rehearsals(agents: Agents, names: Collection[str], report: Callable
 
 
 def _explain_wait(snapshot: ClusterSnapshot, parts: Sequence[ServiceView]) -> str:
+    if start := _describe_start(parts):
+        return start
     for node in list_nodes_without_verdict(parts):
         return explain_delay(snapshot, parts, node) or f"{node} has not started it"
     main_part = next(part for part in parts if not part.is_side_part)
     return describe_reasons(predict_service_succession(snapshot, main_part).reasons)
+
+
+def _describe_start(parts: Sequence[ServiceView]) -> str:
+    """Return which main part of the app is starting, perhaps after a crash, or an empty string if none is."""
+    reports = ((part, report) for part in parts if not part.is_side_part for report in part.nodes)
+    starts = (
+        f"{part.name} is starting on {report.node}" for part, report in reports if report.state is ServiceState.STARTING
+    )
+    return next(starts, "")
 
 
 def list_takeovers(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceView, Succession]]:
@@ -91,9 +103,9 @@ def format_takeover_lines(
 
 
 def _is_verdict_expected(snapshot: ClusterSnapshot, parts: Sequence[ServiceView]) -> bool:
-    """Return whether a verdict on the running app is worth waiting for: its rehearsal or its first copy is pending."""
+    """Return whether a verdict on the app is worth waiting for: its start, its rehearsal or its first copy is pending."""
     if not find_app_holder(parts):
-        return False
+        return bool(_describe_start(parts))
     takeover = predict_service_succession(snapshot, next(part for part in parts if not part.is_side_part))
     reasons = {cause.code for cause in takeover.reasons} - {Code.DATA_ONLY_ON}
     return has_pending_verdict(parts) or (bool(reasons) and reasons <= {*TEMPORARY_REASONS})

@@ -10,6 +10,7 @@ from picluster.agent.requests import Rehearsed
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.conditions.survival import judge_survival
 from picluster.core.model.events import Severity
+from picluster.core.model.services import ServiceState
 from picluster.core.requests import encode_answer_line
 from picluster.core.system.request_socket import LONGEST_REQUEST
 from picluster.monitoring.web.counters import MoveCounters
@@ -148,6 +149,23 @@ def test_a_wait_names_what_it_waits_for(home):
     home.copy_age_s = 1_000
     wait_for_wiki(home, said.append)
     assert set(said) == {"waiting for the rehearsal of wiki: its data has not been copied since its start"}
+
+
+def test_a_wait_outlasts_the_restart_of_a_container(home):
+    """As when a web server exits because its database is not ready yet."""
+    states = [ServiceState.STARTING, ServiceState.RUNNING]
+
+    class Asked(Agents):
+        def fetch_snapshot(self, _node=None):
+            snapshot = home.snapshot()
+            [view] = snapshot.services
+            holder = replace(view.nodes[0], state=states.pop(0) if states[1:] else states[0])
+            return replace(snapshot, services=(replace(view, nodes=(holder, *view.nodes[1:])),))
+
+    said = []
+    snapshot = wait_for_rehearsals(Asked(None, home.run, lambda: home.now_s), ["wiki"], said.append)
+    assert [takeover.verdict.proof.value for _, _, takeover in list_takeovers(snapshot)] == ["tried"]
+    assert said[0] == "waiting for the rehearsal of wiki: wiki is starting on pi1"
 
 
 @cases(
