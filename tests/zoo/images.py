@@ -113,7 +113,7 @@ if [ ! -s $PGDATA/PG_VERSION ]; then
     $as initdb --username="$user" --pwfile=/var/run/postgresql/password --no-locale --encoding=UTF8
     echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
     $as pg_ctl --wait -o "-c listen_addresses=''" start
-    $as createdb --username="$user" "${{POSTGRES_DB:-$user}}"
+    [ "${{POSTGRES_DB:-$user}}" = postgres ] || $as createdb --username="$user" "${{POSTGRES_DB:-$user}}"
     $as pg_ctl --wait --mode=fast stop
 fi
 exec $as postgres -c 'listen_addresses=*' -c jit=off
