@@ -48,7 +48,8 @@ def _install_python(root):
     (root / "etc/ssl/certs/ca-certificates.crt").write_bytes(authority.read_bytes())
 
 
-PYTHON = image("python:3.13-slim", ("python3", "python3-pip", "python3-psycopg2"), _install_python, Entrypoint=[])
+PYTHON = image("python:3.15-slim", ("python3", "python3-pip", "python3-psycopg2"), _install_python, Entrypoint=[])
+"""Under the guide's name, with Debian's Python."""
 
 
 def make_wheel():
