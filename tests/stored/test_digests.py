@@ -17,14 +17,16 @@ from tests.controller.keys.home import Edition, Home, make_cards
 from tests.stored.archives import list_releases, unpack
 
 HOMES = """
-    services keys fails lives lone neighbour sees
-    gitea home-assistant mediawiki miniflux node-red ntfy radicale synapse syncthing wordpress
+    services keys fails lives lone neighbour
+    gitea home-assistant mediawiki miniflux node-red ntfy syncthing wordpress
 """
+HOMES_WITH_SEEDS = [pytest.param(home, marks=pytest.mark.needs("root")) for home in ("sees", "radicale", "synapse")]
+"""A seed's digest covers the owners of its files, which only root can unpack."""
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.parametrize("release", list_releases("digests")),
-    pytest.mark.parametrize("home", HOMES.split()),
+    pytest.mark.parametrize("home", [*HOMES.split(), *HOMES_WITH_SEEDS]),
 ]
 
 
