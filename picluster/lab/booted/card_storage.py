@@ -15,6 +15,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.system.network.namespaces import call_libc
 from picluster.errors import LabError
 
 CARD_BYTES = 32 << 30
@@ -36,6 +37,7 @@ MOUNT_OPTIONS = "loop,noatime,noinit_itable"
 EXT4_IOC_SHUTDOWN = 0x8004587D
 WITHOUT_FLUSHING_THE_JOURNAL = 2
 RELEASE_S = 2.0
+MFD_CLOEXEC = 1
 
 
 class CardStorage:
@@ -89,7 +91,7 @@ class CardStorage:
 
     def _create_file(self) -> int:
         if self._directory is None:
-            return os.memfd_create("card")
+            return call_libc("memfd_create", b"card", MFD_CLOEXEC)  # the Python that uv installs lacks it in `os`
         with tempfile.TemporaryFile(dir=self._directory) as file:
             return os.dup(file.fileno())
 

@@ -40,11 +40,13 @@ OWN_NETWORK = "/proc/thread-self/ns/net"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def call_libc(name: str, *arguments: object) -> None:
+def call_libc(name: str, *arguments: object) -> int:
     """Make a system call through the C library (Python has `os.unshare` and `os.setns` only since 3.12). Raises OSError."""
-    if getattr(_libc, name)(*arguments) == -1:
+    result: int = getattr(_libc, name)(*arguments)
+    if result == -1:
         number = ctypes.get_errno()
         raise OSError(number, f"{name}: {os.strerror(number)}")
+    return result
 
 
 def isolate(*, pids: bool = False, users: bool = True) -> None:
