@@ -170,14 +170,14 @@ class DropIn(ServiceFile):
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the change that writes the drop-in and has systemd read it. A unit that ran without it is stopped."""
         is_stray = self.path not in facts.files and _is_running(self.unit, facts)
-        reload_step = steps.RefreshUnit(self.unit, "stopped") if is_stray else steps.ChangeUnit(self.unit)
+        reload_steps = (steps.RefreshUnit(self.unit, "stopped"),) if is_stray else _plan_reload(self.unit, facts)
         meaning = (
             f"{self.unit} is running: it will be stopped, then started on the node that holds its address"
             if is_stray
             else ""
         )
         for change in ServiceFile.plan_changes(self, facts):
-            yield replace(change, steps=(*change.steps, reload_step), meaning=meaning)
+            yield replace(change, steps=(*change.steps, *reload_steps), meaning=meaning)
 
 
 @frozen_dataclass
@@ -187,7 +187,7 @@ class StartCondition(ServiceFile):
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the change that writes the drop-in and has systemd read it, if the file differs."""
         for change in ServiceFile.plan_changes(self, facts):
-            yield replace(change, steps=(*change.steps, steps.ChangeUnit(self.unit)))
+            yield replace(change, steps=(*change.steps, *_plan_reload(self.unit, facts)))
 
 
 @frozen_dataclass
@@ -329,6 +329,13 @@ def _list_stopped_services(facts: Facts) -> frozenset[str]:
     lines = ((file.content if file else None) or b"").decode(errors="replace").splitlines()
     rows = (line.split() for line in lines[1:])
     return frozenset(fields[2] for fields in rows if len(fields) == 3 and fields[1] == "stopped")
+
+
+def _plan_reload(unit: str, facts: Facts) -> tuple[Step, ...]:
+    """Return the step that has systemd read a unit's new drop-in at once. A container without a unit file needs none: no
+    package can start it, and systemd will read the drop-in together with that file."""
+    is_installed = f"/etc/systemd/system/{unit}" in facts.files or _is_running(unit, facts)
+    return () if service_of_unit(unit) and not is_installed else (steps.ChangeUnit(unit),)
 
 
 def _is_running(unit: str, facts: Facts) -> bool:
