@@ -29,3 +29,5 @@ class StepContext:
         """Whether systemd has read its files during these steps, so that earlier changes by hand are known to it."""
         self.new_units: set[str] = set()
         """Units of picluster whose files were created since systemd read its files."""
+        self.image_store = ""
+        """The folder of Podman's images, once Podman was asked for it."""

@@ -53,7 +53,9 @@ def load_image(context: StepContext, step: dict[str, Any]) -> bool:
             context.wait("unpacking the image")
             _pull_image(context, base64.b64decode(step["manifest"]), blobs)
         node.commands.run("podman", "tag", image_id, str(step["reference"]).partition("@")[0])
-        [store] = node.commands.run("podman", "info", "--format", STORE)
+        if not context.image_store:
+            [context.image_store] = node.commands.run("podman", "info", "--format", STORE)
+        store = context.image_store
         node.commands.run("sync", "--file-system", store, most_s=LOAD_TIMEOUT_S)
         node.locate(LOADING).unlink(missing_ok=True)
         sync_directory(node.locate(LOADING).parent)
