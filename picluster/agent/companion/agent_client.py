@@ -94,6 +94,11 @@ class AgentClient:
                 self._cached_snapshot = (snapshot, event_count, time.monotonic() + CACHE_S)
             return self._cached_snapshot[0]
 
+    def forget_snapshot(self) -> None:
+        """Have the next snapshot fetched anew, so that it shows what this companion has just told the agent."""
+        with self._request_lock:
+            self._cached_snapshot = None
+
     def wait(self, timeout_s: float) -> bool:
         """Wait until there is an event that this thread has not seen, the timeout passes, or the companion stops.
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.companion.agent_client import CACHE_S, AgentClient
+from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.requests import Rehearsed, Rehearsing
 from picluster.core.model.services import RehearsalOutcome
 from picluster.core.portable.atomic import write_atomically
@@ -23,6 +23,7 @@ from picluster.services.rehearsals.schedule import (
     list_missing_devices,
 )
 
+POLL_S = 0.1
 BUSY_S = 1.0
 IDLE_S = 15.0
 REPORT_S = 60.0
@@ -58,9 +59,17 @@ class RehearsalWorker:
             pause_s = IDLE_S
             with suppress(ControlError):
                 pause_s = self.turn(time.monotonic(), time.time())
-            self._agent.rest(BUSY_S)
+            self._rest()
             self._agent.wait(pause_s - BUSY_S)
             self._agent.await_start_queue(IDLE_S)  # no rehearsal begins while a service starts
+
+    def _rest(self) -> None:
+        """Sleep for `BUSY_S`, or until the running rehearsal has ended, since `up` may wait for its result."""
+        if not self._request.exists():
+            self._agent.rest(BUSY_S)
+        end_s = time.monotonic() + BUSY_S
+        while self._request.exists() and time.monotonic() < end_s and not self._agent.ended:
+            self._agent.rest(POLL_S)
 
     def turn(self, now_s: float, wall_s: float) -> float:
         """Report new results to the agent, request a rehearsal if one is due, and return the seconds until the next turn.
@@ -79,13 +88,12 @@ class RehearsalWorker:
         if (records, lacks) != (self._records, self._lacks) or now_s - self._reported_s > min(REPORT_S, uptime_s):
             self._lacks = lacks
             self._report_records(records, now_s, wall_s)
-        is_report_visible = now_s > self._reported_s + CACHE_S
+            snapshot = self._agent.get_snapshot()
         resting = [record for record in records.records if record.is_paused(wall_s)]
         paused = [record.rehearsal.subject for record in resting if record.hitch_s]
         interrupted = [record.rehearsal.subject for record in resting if not record.hitch_s]
         if (
-            is_report_visible
-            and not current_app
+            not current_app
             and now_s >= self._next_request_s
             and (current_app := choose_next_rehearsal(snapshot, self._node, paused, interrupted))
         ):
@@ -93,11 +101,8 @@ class RehearsalWorker:
             self._fruitless_requests += 1
             write_atomically(self._request, current_app.encode())
         self._agent.ask(Rehearsing(current_app, tuple(list_apps_left_to_others(snapshot, self._node))))
-        is_report_recent = now_s <= self._reported_s + CACHE_S
         return (
-            BUSY_S
-            if current_app or is_report_recent or any(map(has_pending_verdict, group_rehearsed_services(snapshot).values()))
-            else IDLE_S
+            BUSY_S if current_app or any(map(has_pending_verdict, group_rehearsed_services(snapshot).values())) else IDLE_S
         )
 
     def _report_records(self, records: RehearsalRecords, now_s: float, wall_s: float) -> None:
@@ -112,6 +117,7 @@ class RehearsalWorker:
             if report.outcome is RehearsalOutcome.PASSED and report.subject in self._lacks:
                 report = replace(report, outcome=RehearsalOutcome.SKIPPED, cause=self._lacks[report.subject])
             self._agent.ask(Rehearsed(report))
+        self._agent.forget_snapshot()
         if records != self._records:
             self._fruitless_requests = 0
             self._next_request_s = 0.0

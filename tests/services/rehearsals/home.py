@@ -39,6 +39,7 @@ class Pi:
         self.agent, self.booted_s = LocalRehearsals(), self.home.now_s
         self.request.unlink(missing_ok=True)
         watch = SimpleNamespace(get_snapshot=self.home.snapshot, ask=lambda said: self.agent.receive(self.home.now_ns, said))
+        watch.forget_snapshot = lambda: None
         self.companion = RehearsalWorker(self.name, watch, lambda: self.records, lambda: self.machine, self.request)
 
     def turn(self, now_s):

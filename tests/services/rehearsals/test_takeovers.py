@@ -54,6 +54,16 @@ def test_the_first_verdict_is_the_last(home, holder, successor, proof, counts):
     assert (home.run(300), home.counts, home.seen) == (proof, counts, {"pending", proof})
 
 
+def test_a_result_is_reported_and_the_next_rehearsal_requested_in_one_turn(home):
+    """With thirty apps, a pause between two rehearsals would add up."""
+    home.run(60)
+    home.version = "two"
+    pi = home.pis["pi2"]
+    pi.records = pi.records.replace_record(replace(pi.records.find_record("wiki"), machine=MachineState("two", 1)), ["wiki"])
+    pi.turn(home.now_s)
+    assert pi.request.read_text() == "wiki"
+
+
 def test_it_waits_for_a_copy_from_after_the_start(home):
     for home.copy_age_s in (None, 200):
         assert home.run(60) == "pending"
@@ -203,7 +213,7 @@ def test_a_pi_that_has_failed_stands_back_only_for_a_better_one(tmp_path, third,
         "tried": (
             PASSES,
             "SAFE",
-            "if this Pi fails, pi2 takes over: rehearsed 111 s ago, took 7 s to start",
+            "if this Pi fails, pi2 takes over: rehearsed 106 s ago, took 7 s to start",
             "tried",
             Severity.INFO,
         ),
