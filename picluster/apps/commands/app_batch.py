@@ -194,7 +194,9 @@ def _list_traits(imported: ConvertedProject, project: str, folders: OldFolders) 
     yield "neighbours", folders.find_neighbours(project)[0]
     yield from (("network", network) for network in imported.networks)
     yield from (("folder", share) for service in imported.services for share in service.shares)
-    yield from (("folder", volume.origin) for volume in imported.volumes if volume.origin.startswith("/"))
+    for origin in (volume.origin for volume in imported.volumes if volume.origin.startswith("/")):
+        yield "folder", origin
+        yield "origin", origin  # the first app with that folder may mount only a part of it
     for path in (use.path for use in folders.uses if use.project == project):
         yield "folder", folders.find_outermost(path)
         yield "folder", folders.find_outermost(path), group
