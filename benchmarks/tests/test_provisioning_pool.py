@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,11 +20,11 @@ from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.shell import Shell
 from tests.controller.shells import ChildShell
 from tests.provision.remote.stage import Pretended, everything
+from tests.support.python import NODE_PYTHON, SHEBANG
 
 pytestmark = [
     pytest.mark.scenario,
     pytest.mark.needs("root"),
-    pytest.mark.skipif(sys.executable.startswith("/opt/"), reason="Python is in /opt, which is the node's here"),
 ]
 
 NAMES = ("pi1", "pi2")
@@ -54,12 +53,14 @@ class Lot:
             raise AccessError("no answer on port 22")
         pretended = self.nodes[node.name]
         words = ("/usr/bin/unshare", "--mount", "/bin/sh", "-c", WITH_ITS_OPT)
-        return ChildShell(pretended, lambda _line, _root: (0, ()), (*words, str(pretended.at("/opt")), sys.executable))
+        return ChildShell(pretended, lambda _line, _root: (0, ()), (*words, str(pretended.at("/opt")), NODE_PYTHON))
 
 
 def fresh(place: Path) -> Pretended:
     place.mkdir()
     node = Pretended(place)
+    for program in (file for file in node.programs.iterdir() if not file.is_symlink()):  # the tests' Python may be in /opt
+        program.write_text(program.read_text().replace(SHEBANG, f"#!{NODE_PYTHON} -IS"))
     (node.home / "mirror").write_text("rsync\ntree\n")
     node.unit("ssh.service", enabled="enabled", active="active")
     node.unit("ballast.service")
