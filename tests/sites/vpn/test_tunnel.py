@@ -92,7 +92,8 @@ class Pi:
 
     def _run(self, key):
         for command in re.findall(f"^{key}=(.*)", self.unit, re.MULTILINE):
-            run(self.network, "sh", "-c", command)
+            if "await-guards" not in command:  # no companion runs here
+                run(self.network, "sh", "-c", command)
 
 
 def visitor(phone, address, listener, most_s=20):
