@@ -87,6 +87,10 @@ OUTSIDE_SITE = 'sites."nas.home".to = "192.168.1.20:5000"\n'
 SPREAD_SITE = f'{DNS}sites."dns.home" = {{ service = "dns", port = 8053 }}\n'
 PUBLIC = 'sites."nas.example.org".to = "192.168.1.20:5000"\ncertificates."example.org".provider = "desec"\n'
 BACKUP = f'{VOLUME}backup.to = "pi3"\n'
+OTHER_VOLUME = """
+services.other = { image = "other:1", address = "box", volumes = ["other:/data"] }
+volumes.other = { nodes = ["pi1", "pi2"], keep = "10 s" }
+"""
 WIFI = 'system.wifi_country = "DE"\nsystem.wifi.ssid = "home"\n'
 PLUGS = UNIT + "".join(f'nodes.pi{n}.power = {{ kind = "shelly", host = "192.168.1.3{n}" }}\n' for n in (1, 2, 3))
 FENCED = f"{PLUGS}addresses.wiki.fence = true\n"
@@ -431,6 +435,7 @@ ROWS = (
         days=("1", "2"),
         weeks=("1", "2"),
         months=("1", "2"),
-        without=('["box"]', "[]"),
     ),
+    # A second service has data, since the Pis keep their keys when no service is backed up any more.
+    *rows("backup", BACKUP + OTHER_VOLUME, without=('["box"]', "[]")),
 )
