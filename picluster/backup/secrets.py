@@ -35,9 +35,7 @@ PRIVATE_DIRECTORY = 0o700
 FIRST_SETUP = "first-setup"
 SIGNS_OF_USE = ("had-data", "applied.json")
 """Files among the secrets which show that nodes have been set up."""
-NOT_COPIED = frozenset(
-    {"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", FIRST_SETUP, *SIGNS_OF_USE}
-)
+NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", *SIGNS_OF_USE})
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
 
@@ -199,6 +197,7 @@ def _list_inventory_files(inventory: Inventory, inventory_path: Path, secrets: S
         file for entry in secrets.directory.iterdir() if entry.name not in NOT_COPIED for file in _walk_files(entry)
     )
     files |= {locate_secrets(inventory_path) / file.relative_to(secrets.directory): file for file in secret_files}
+    files.pop(locate_secrets(inventory_path) / "backup" / FIRST_SETUP, None)  # a restored folder is no new cluster
     return sorted((place, file) for place, file in files.items() if file.is_file())
 
 

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.backup.secrets import NOT_COPIED
 from picluster.controller.commands.generated_secrets import load_backup_secrets
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.plan.commands import backup_history
@@ -120,7 +119,13 @@ def test_only_the_password_of_a_new_cluster_shows_a_first_setup(folder, sign):
     if sign:
         (folder / "home.secrets" / sign).touch()
     assert [prepare(folder).is_first_setup for _ in range(2)] == [not sign] * 2
-    assert "first-setup" in NOT_COPIED
+
+
+def test_the_archive_for_a_recovery_does_not_claim_a_first_setup(folder):
+    """A folder that is restored from it would not ask the backups before it starts an app empty."""
+    archive = prepare(folder).material.cluster
+    (folder / "home.secrets/backup/first-setup").unlink()
+    assert prepare(folder).material.cluster == archive
 
 
 RECORD = {"records": {"data": Record(3, 2, "pi1", ("pi1", "pi2"))}}
