@@ -7,6 +7,7 @@ REFUSING = {
     *("completion", "simulate", "key", "key rotate", "certificates", "certificates root", "vpn", "vpn add", "vpn remove"),
     *("node add", "node remove", "node replace", "image list", "image fetch", "image prepare", "image verify"),
     *("notify", "notify add", "notify test", "notify show", "notify versions", "notify remove"),
+    *("services", "services ps", "services logs"),
     *("services password", "services rehearse", "services exec", "services run", "volumes", "volumes open", "volumes close"),
     *("volumes accept", "volumes check", "volumes discard", "volumes move", "volumes start-empty"),
     *("lab up", "lab down", "lab plugs", "lab status", "lab cut", "lab plug", "lab freeze", "lab thaw", "lab reboot"),
@@ -28,9 +29,6 @@ AT_THE_DESK = [
 WITH_A_CARD = [("image flash", "pi1 --serial {serial} --loop-devices --yes", "pi1")]
 ON_NEW_PIS = [("up", "--yes", "album")]
 ON_RUNNING_PIS = [
-    ("services", "", "album"),
-    ("services ps", "album", "album"),
-    ("services logs", "album", "has no effect"),
     ("up", "--force-recreate --delete-layer album --yes", "album"),
     ("services stop", "album", "this would stop"),
     ("services start", "album", "this would start"),
