@@ -123,8 +123,6 @@ def time_deployment(
 
 
 def install_without_build(stage: ClusterStage, folder: Path) -> None:
-    new(stage)
-    put_cards_in(stage, *CLUSTER)
     folder.mkdir()
     (folder / "compose.yml").write_text(COMPOSE.format(PULLED))
     stage.picluster("services", "add", "./shop", "--yes", f"--set=address={ADDRESS}", f"--set=nodes={HOLDER},{SUCCESSOR}")
@@ -138,6 +136,8 @@ def time_idle_up(stage: ClusterStage) -> float:
 
 def measure_deployments(stage: ClusterStage, registry: Registry) -> int:
     """The two take turns, so that other load on the machine slows both. Their first builds do not count."""
+    new(stage)
+    put_cards_in(stage, *CLUSTER)
     folder = stage.desk / "shop"
     docker_folder = stage.pi(DOCKER).root / "srv/shop"
     run_up = partial(stage.picluster, "up", "--yes", most_s=PATIENCE_S)
@@ -153,6 +153,7 @@ def measure_deployments(stage: ClusterStage, registry: Registry) -> int:
         built_idle_s = time_idle_up(stage)
         stage.pi(DOCKER).run("ip", "address", "add", f"{DOCKER_ADDRESS}/24", "dev", "eth0")
         shutil.copytree(folder, docker_folder)
+        run_beside_docker(stage.world, "docker", "pull", PYTHON.image)  # BuildKit needs HEAD, which this registry lacks
         run_compose()
         with stage.world.controller.enter():
             stage.until(lambda: fetch_turn(DOCKER_ADDRESS), "the app answers under Docker", 300.0)
