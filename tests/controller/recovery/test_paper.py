@@ -72,6 +72,7 @@ def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, 
     with pytest.raises(BackupError, match="wrong password"):
         fetched_archive(str(disk), "wrong wrong")
     assert unpack_controller_files(fetched_archive(str(disk), line_of(path)), desk) == desk / "home.toml"
+    (path.with_suffix(".secrets") / "backup/first-setup").unlink()  # a restored folder is no new cluster
     assert files_in(desk) == files_in(path.parent)
     open_secrets(desk / "home.toml")
 
