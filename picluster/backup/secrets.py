@@ -35,8 +35,11 @@ PRIVATE_DIRECTORY = 0o700
 FIRST_SETUP = "first-setup"
 SIGNS_OF_USE = ("had-data", "applied.json")
 """Files among the secrets which show that nodes have been set up."""
-NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", *SIGNS_OF_USE})
-"""Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
+NOT_COPIED = frozenset(
+    {"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"}
+    | {f"backup/{FIRST_SETUP}", *SIGNS_OF_USE}
+)
+"""Paths in the secrets that are this controller's own records, and would be wrong on another (docs/guides/nodes.md)."""
 
 
 @frozen_dataclass
@@ -194,10 +197,9 @@ def _list_inventory_files(inventory: Inventory, inventory_path: Path, secrets: S
     service_files = (inventory_path.parent / source for service in inventory.services for _, source in service.files)
     files = {file: file for file in (inventory_path, inventory_path.with_suffix(".images.json"), *service_files)}
     secret_files = (
-        file for entry in secrets.directory.iterdir() if entry.name not in NOT_COPIED for file in _walk_files(entry)
+        file for file in _walk_files(secrets.directory) if file.relative_to(secrets.directory).as_posix() not in NOT_COPIED
     )
     files |= {locate_secrets(inventory_path) / file.relative_to(secrets.directory): file for file in secret_files}
-    files.pop(locate_secrets(inventory_path) / "backup" / FIRST_SETUP, None)  # a restored folder is no new cluster
     return sorted((place, file) for place, file in files.items() if file.is_file())
 
 
