@@ -7,13 +7,15 @@ picluster's imports. Here only the constructor is compiled, and only when it is 
 from __future__ import annotations
 
 import dataclasses
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass
-from functools import cache
+from functools import cache, wraps
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast, dataclass_transform
 
 Value = TypeVar("Value")
+Result = TypeVar("Result")
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
@@ -69,6 +71,23 @@ else:
             return type(value)(*contents)
         by_keyword = {name: contents.pop() for name in reversed(keywords)}
         return type(value)(*contents, **by_keyword)
+
+
+def cache_by_identity(derive: Callable[[Value], Result]) -> Callable[[Value], Result]:
+    """Remember the results for the last few objects, which must be immutable. `functools.cache` would hash the argument,
+    which for an inventory takes longer than most functions of it."""
+    recent: deque[tuple[Value, Result]] = deque(maxlen=4)
+
+    @wraps(derive)
+    def look_up(value: Value) -> Result:
+        for known, result in tuple(recent):
+            if known is value:
+                return result
+        result = derive(value)
+        recent.append((value, result))
+        return result
+
+    return look_up
 
 
 @cache

@@ -6,9 +6,9 @@ data in a database that is another service.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import cache_by_identity, frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import RunMode, Service
 
@@ -45,15 +45,15 @@ def group_services_by_data(services: Sequence[Service]) -> list[ServiceGroup]:
     services belong together if they share a volume, or share an address and one may keep data in the other."""
     ordered = sort_by_start_order(services)
     users_by_volume: dict[str, set[str]] = {}
+    by_address: dict[str | None, list[Service]] = {}
     for service in services:
+        by_address.setdefault(service.address, []).append(service)
         for volume in service.volumes:
             users_by_volume.setdefault(volume.name, set()).add(service.name)
     name_sets: list[set[str]] = []
     for service in ordered:
         names = {service.name}.union(*(users_by_volume[volume.name] for volume in service.volumes))
-        names.update(
-            other.name for other in services if other.address == service.address and _may_keep_data_in(service, other)
-        )
+        names.update(other.name for other in by_address[service.address] if _may_keep_data_in(service, other))
         unrelated_sets = [members for members in name_sets if members.isdisjoint(names)]
         name_sets = [*unrelated_sets, names.union(*(members for members in name_sets if not members.isdisjoint(names)))]
     return [_build_group(ordered, names) for names in name_sets]
@@ -61,9 +61,12 @@ def group_services_by_data(services: Sequence[Service]) -> list[ServiceGroup]:
 
 def group_of(services: Sequence[Service], name: str) -> ServiceGroup:
     """Return the group of services whose data belongs together with that of `name`, which must be one of `services`."""
-    return next(
-        group for group in group_services_by_data(services) if any(service.name == name for service in group.services)
-    )
+    return _map_groups(tuple(services))[name]
+
+
+@cache_by_identity
+def _map_groups(services: tuple[Service, ...]) -> Mapping[str, ServiceGroup]:
+    return {service.name: group for group in group_services_by_data(services) for service in group.services}
 
 
 def _may_keep_data_in(service: Service, other: Service) -> bool:
@@ -83,10 +86,9 @@ def _build_group(ordered: Sequence[Service], names: set[str]) -> ServiceGroup:
 
 def sort_by_start_order(services: Sequence[Service]) -> list[Service]:
     """Return the services sorted so that each follows those that it starts after. A cycle is broken in the given order."""
-    unordered = list(services)
+    unordered = {service.name: service for service in services}
     ordered = []
     while unordered:
-        names = {service.name for service in unordered}
-        ordered.append(next((service for service in unordered if not names & {*service.after}), unordered[0]))
-        unordered.remove(ordered[-1])
+        ready = (name for name, service in unordered.items() if unordered.keys().isdisjoint(service.after))
+        ordered.append(unordered.pop(next(ready, next(iter(unordered)))))
     return ordered

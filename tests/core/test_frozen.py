@@ -101,3 +101,11 @@ def test_replace_makes_the_same_copy(decorate, changes):
 def test_replace_refuses_what_the_constructor_does_not_take(name):
     with pytest.raises((TypeError, ValueError), match=name):
         frozen.replace(define_node(frozen_dataclass)("pi1"), **{name: 1})
+
+
+def test_a_result_is_cached_for_the_same_object_and_not_for_an_equal_one():
+    derive = frozen.cache_by_identity(list)
+    one, equal = (tuple(range(3)) for _ in range(2))
+    assert derive(one) is derive(one)
+    assert derive(equal) is not derive(one)
+    assert [derive((number,)) for number in range(20)] == [[number] for number in range(20)]

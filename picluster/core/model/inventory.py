@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import cache_by_identity, frozen_dataclass
 from picluster.core.majority import GATEWAY, electorate_of, is_majority, votes_needed
 from picluster.core.model.backup import Backup
 from picluster.core.model.power import Power
@@ -168,7 +168,12 @@ class Configuration:
 
     def find_address(self, name: str) -> FloatingAddress | None:
         """Return the floating address with this name, or None."""
-        return next((floating for floating in self.addresses if floating.name == name), None)
+        return _index_addresses(self.addresses).get(name)
+
+
+@cache_by_identity
+def _index_addresses(addresses: tuple[FloatingAddress, ...]) -> dict[str, FloatingAddress]:
+    return {floating.name: floating for floating in addresses}
 
 
 @frozen_dataclass

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from picluster.core.frozen import cache_by_identity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_first_few
@@ -91,23 +92,38 @@ def _describe_ports(ports: Iterable[MovedPort]) -> str:
     return join_first_few(list(dict.fromkeys(f"{port.format_numbers()} of {port.service.app}" for port in ports)), 6)
 
 
-def _list_machine_ports(inventory: Inventory, caller: Service) -> Iterator[MovedPort]:
-    """Yield the published ports of the caller's machine: of its own app, then of its address, then of the others."""
+def _list_machine_ports(inventory: Inventory, caller: Service) -> list[MovedPort]:
+    """Return the published ports of the caller's machine: of its own app, then of its address, then of the others."""
     old_address = get_links(caller).old_address
-    services = (service for service in inventory.services if service.app and get_links(service).old_address == old_address)
-    for service in sorted(services, key=lambda service: (service.app != caller.app, service.address != caller.address)):
-        if address := find_held_address(inventory, service):
+    ports = (port for port in _list_app_ports(inventory) if port.old_address == old_address)
+    return sorted(ports, key=lambda port: (port.service.app != caller.app, port.service.address != caller.address))
+
+
+@cache_by_identity
+def _list_app_ports(inventory: Inventory) -> tuple[MovedPort, ...]:
+    found: list[MovedPort] = []
+    for service in inventory.services:
+        if address := service.app and find_held_address(inventory, service):
+            old_address = get_links(service).old_address
             for ports in list_published_ports(service):
-                yield MovedPort(service, old_address, ports.at or address, ports.number, ports.protocol, ports.count)
-            yield from list_private_ports(inventory, service)
+                found.append(MovedPort(service, old_address, ports.at or address, ports.number, ports.protocol, ports.count))
+            found += list_private_ports(inventory, service)
+    return tuple(found)
+
+
+@cache_by_identity
+def _list_node_ports(inventory: Inventory) -> frozenset[tuple[str, int]]:
+    """Return the ports at which a node answers itself."""
+    taken = set[tuple[str, int]]()
+    for service in inventory.services:
+        taken.update((port.protocol, port.number) for port in service.ports if not service.app and not port.at)
+        taken.update(("tcp", number) for number in WEB_PORTS if service.answers_at)
+    return frozenset(taken)
 
 
 def _keep_nearest(inventory: Inventory, caller: Service, ports: Iterable[MovedPort]) -> Iterator[MovedPort]:
     """Yield the ports, those that are open to the caller first, without any whose number is taken."""
-    taken = set[tuple[str, int]]()
-    for service in () if get_links(caller).old_address else inventory.services:  # the node answers at these itself
-        taken.update((port.protocol, port.number) for port in service.ports if not service.app and not port.at)
-        taken.update(("tcp", number) for number in WEB_PORTS if service.answers_at)
+    taken = set(() if get_links(caller).old_address else _list_node_ports(inventory))
     for port in sorted(ports, key=lambda port: not port.is_open_to(caller)):
         if taken.isdisjoint(numbers := [(port.protocol, number) for number in port.numbers]):
             taken.update(numbers)
