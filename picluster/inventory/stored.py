@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Collection, Mapping
 from copy import deepcopy
 from dataclasses import field, replace
@@ -18,6 +19,7 @@ from picluster.inventory.toml.writer import write_toml
 
 SOURCE = "the inventory of the Pis"
 Table = Mapping[str, Any]
+_LOADING = threading.Lock()
 
 
 @frozen_dataclass
@@ -31,8 +33,10 @@ class StoredInventory:
     """Whether it was read in format 2. Otherwise it keeps format 1 until it gets a typed service."""
 
     @classmethod
+    @lru_cache(maxsize=4)
     def read(cls, text: str) -> StoredInventory:
-        """Parse the text of an inventory as nodes store it. Raises InventoryError."""
+        """Parse the text of an inventory as nodes store it. Raises InventoryError. Callers share the tables, and must not
+        change them."""
         text = normalize_toml_text(text)
         tables = parse_toml(text, SOURCE)
         app_files = parse_app_comments(text) | tables.pop(APP_FILES, {})
@@ -98,6 +102,7 @@ def load_installed(text: str) -> Inventory:
 def read_installed(text: str) -> Inventory | None:
     """Load a node's inventory. Returns None if it has none, or one that is not valid."""
     try:
-        return load_installed(text) if text else None
+        with _LOADING:  # the threads of all nodes ask at once, mostly for the same text
+            return load_installed(text) if text else None
     except InventoryError:
         return None

@@ -81,8 +81,9 @@ class InstalledServices:
             entries = {name: keys for name, keys in entries.items() if name in edited or (kind, name) not in self.edited}
             if entries or on_nodes.get(kind) == {}:
                 tables[kind] = entries
-        for name, keys in tables.get("addresses", {}).items():
-            tables["addresses"][name] = _drop_removed_nodes(keys, {*on_nodes.get("nodes", ())} - {*tables.get("nodes", ())})
+        if addresses := tables.get("addresses"):
+            removed = {*on_nodes.get("nodes", ())} - {*tables.get("nodes", ())}
+            tables["addresses"] = {name: _drop_removed_nodes(keys, removed) for name, keys in addresses.items()}
         return tables
 
     def list_waiting_sections(self) -> list[str]:

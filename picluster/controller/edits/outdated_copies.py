@@ -17,6 +17,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
+from functools import lru_cache
 from typing import Any
 
 from picluster.core.frozen import frozen_dataclass
@@ -234,6 +235,7 @@ def _record_change(newest: AppliedSettings, author: AppliedSettings, digests: Di
     return AppliedSettings(serial, author.who, author.when, digests, changed, earlier, newest.copies, newest.revoked)
 
 
+@lru_cache(maxsize=4)
 def digest_inventory(text: str) -> Digests:
     """Return the digests of an inventory's keys. `text` is the inventory as nodes get it, in any format."""
     return {
