@@ -13,11 +13,12 @@ FILTERS = re.compile(r"\b(drop|reject)\b", re.IGNORECASE)
 TRANSLATES = re.compile(r"dnat|redirect|tproxy", re.IGNORECASE)
 PORTS = re.compile(r"dports? (\{[^}]*\}|[\d:,-]+)")
 DESTINATIONS = re.compile(r"(?:daddr|(?<!!) -d) (\{[^}]*\}|[\d.]+(?:/32)?(?= ))")
+LIST_RULES = "nft --terse list ruleset"
 UFW_RULE = "### tuple ### "
 
 
 def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    own, foreign = split_ruleset(node.commands.ask("nft", "--terse", "list", "ruleset"))
+    own, foreign = split_ruleset(list_ruleset(node))
     if foreign is None or any(map(FILTERS.search, foreign)):  # nft cannot show all that iptables has written
         foreign = [*(foreign or ()), *(node.commands.ask("iptables-save") or "").splitlines()]
     if node.read_if_possible("/proc/net/ip_tables_names"):  # without this test, the program would load its kernel module
@@ -30,6 +31,12 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
         "ufw": read_ufw(node) if any("ufw-user-input" in line for line in foreign) else None,
     }
     channel.send("firewall", state=state)
+
+
+def list_ruleset(node: Node) -> str | None:
+    """nft searches all control groups for each rule that names one, which takes seconds with many apps. So it sees none."""
+    ruleset = node.commands.ask("unshare", "--mount", "sh", "-c", f"mount -t tmpfs none /sys/fs/cgroup && {LIST_RULES}")
+    return node.commands.ask(*LIST_RULES.split()) if ruleset is None else ruleset
 
 
 def split_ruleset(ruleset: str | None) -> tuple[list[str], list[str] | None]:
