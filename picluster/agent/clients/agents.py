@@ -16,6 +16,7 @@ from picluster.core.model.status import AgentStatus, read_status
 from picluster.core.portable.users import identify_user
 from picluster.core.slow_starts import is_stuck_on_share
 from picluster.core.stop_owners import StopOwner
+from picluster.core.texts.amounts import join_first_few
 from picluster.core.texts.services import describe_refusal, describe_state
 from picluster.errors import ControlError, PiclusterError
 
@@ -181,11 +182,12 @@ class Agents:
             if not held:
                 return
             for address in held:
-                if address in status.leaving:
-                    wait.extend()
-                    report(status.leaving[address] or f"stopping the services of {address}")
-                elif reason := status.stayed.get(address):
+                if address not in status.leaving and (reason := status.stayed.get(address)):
                     raise ControlError(f"{address} stays on {status.node} with all its data, because {reason}")
+            if leaving := [address for address in held if address in status.leaving]:
+                wait.extend()
+                copying = next(filter(None, map(status.leaving.get, leaving)), "")
+                report(copying or f"stopping the services of {join_first_few(leaving, 3)}")
         raise ControlError(f"{status.node} still holds {' and '.join(held)}; see picluster logs {status.node}")
 
     def wait_until_held(self, address: str | None, node: str) -> bool:

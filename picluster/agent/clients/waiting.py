@@ -6,6 +6,10 @@ import time
 from collections.abc import Callable, Iterator
 
 POLL_S = 0.25
+REST_FACTOR = 4
+"""A turn is followed by a pause so many times as long. An agent with many apps takes long to answer, and with its real-time
+priority, it would take the processor from the work that is waited for."""
+LONGEST_POLL_S = 1.0
 
 
 class Wait:
@@ -37,7 +41,8 @@ class Wait:
     def __iter__(self) -> Iterator[None]:
         """Yield at once and then after each polling interval, until the timeout has passed."""
         while True:
+            began_s = self._now_s()
             yield
             if self.idle_s >= self._patience_s:
                 return
-            self._pause(POLL_S)
+            self._pause(min(max(POLL_S, REST_FACTOR * (self._now_s() - began_s)), LONGEST_POLL_S))
