@@ -20,9 +20,15 @@ UNMOUNT_TRIES = 20
 PROCESS_LINKS = ("cwd", "root", "exe")
 
 
-def run(*command: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = VolumeError, called: str = "") -> str:
+def run(
+    *command: str,
+    text: str | None = None,
+    most_s: float = COMMAND_S,
+    kind: type[PiclusterError] = VolumeError,
+    called: str = "",
+) -> str:
     """`processes.run` with the defaults for disks. Errors quote the whole command, unless it is `called`."""
-    return processes.run(*command, most_s=most_s, kind=kind, called=called or " ".join(command))
+    return processes.run(*command, text=text, most_s=most_s, kind=kind, called=called or " ".join(command))
 
 
 def find_disk(serial: str) -> str:

@@ -60,8 +60,10 @@ def create_copy_networks(services: Sequence[Service], addresses: Sequence[str]) 
         namespaces = {NODE: node}
         is_bridged = len(services) > 1 or any(service.container and service.container.like_docker for service in services)
         if is_bridged:
-            _run_ip_commands(node, "link add bridge0 up type bridge", f"address add {GATEWAY}/{PREFIX} dev bridge0")
-            _run_ip_commands(node, *(f"address add {address} dev lo" for address in addresses))
+            floating = (f"address add {address} dev lo" for address in addresses)
+            _run_ip_commands(
+                node, "link add bridge0 up type bridge", f"address add {GATEWAY}/{PREFIX} dev bridge0", *floating
+            )
         for number, service in enumerate(services):
             container = service.container if is_bridged else None
             namespaces[service.name] = namespaces.get(container.network_owner, node) if container else node
@@ -71,18 +73,14 @@ def create_copy_networks(services: Sequence[Service], addresses: Sequence[str]) 
                 _run_ip_commands(
                     node, f"link add copy{number} up master bridge0 type veth peer name eth0 netns {namespace_path(private)}"
                 )
-                _run_ip_commands(private, f"address add {fixed_address}/{PREFIX} dev eth0", "link set eth0 up")
-                _run_ip_commands(
-                    private, *(f"route add {address} via {GATEWAY}" for address in addresses if ":" not in address)
-                )
+                routes = (f"route add {address} via {GATEWAY}" for address in addresses if ":" not in address)
+                _run_ip_commands(private, f"address add {fixed_address}/{PREFIX} dev eth0", "link set eth0 up", *routes)
         yield namespaces
 
 
 def _run_ip_commands(namespace: NetworkNamespace, *commands: str) -> None:
-    """Run the program `ip` inside the network namespace, once for each command."""
     with namespace.enter():
-        for command in commands:
-            _run("ip", *command.split())
+        _run("ip", "-batch", "-", text="".join(f"{command}\n" for command in commands))
 
 
 def namespace_path(namespace: NetworkNamespace) -> str:
