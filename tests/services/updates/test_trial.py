@@ -7,7 +7,7 @@ import pytest
 
 from picluster.core.model.containers import Container
 from picluster.core.model.services import Check, CheckKind, RunMode, Service
-from picluster.services.updates.system.units import StartProgress
+from picluster.services.updates.system.units import StartProgress, compute_poll_pause_s
 from picluster.services.updates.trial import Trial, UnitState
 from tests.support.tables import cases
 
@@ -192,3 +192,12 @@ def test_a_check_with_a_long_interval_is_repeated_and_the_last_result_is_from_th
         checked_s = now_s if is_asked else checked_s
     assert (reason or "passed") == verdict
     assert now_s < (12 if verdict == "passed" else breaks_s + 10)
+
+
+@pytest.mark.parametrize(
+    ("answers_s", "now_s", "pause_s"),
+    [((0, None), 9.75, 0.5), ((0, 1), 9.75, 0.5), ((0, 1), 10.75, 0.25), ((0, 1), 11, 0.1), ((0, 1), 12, 0.5)],
+)
+def test_a_poll_falls_on_the_end_of_the_last_watch(answers_s, now_s, pause_s):
+    trials = [Trial(HOME, None, 10, "", answers_s=one) for one in answers_s]
+    assert compute_poll_pause_s(trials, now_s) == pause_s

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import re
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -194,10 +195,17 @@ def watch_trials(
             return pending_units[0], f"{trials[pending_units[0]].service.name} was not started"
         if progress:
             progress.show_new_log_lines(trials)
-        time.sleep(POLL_S if has_answered or began_s > quick_until_s else QUICK_POLL_S)
+        is_quick = not has_answered and began_s <= quick_until_s
+        time.sleep(QUICK_POLL_S if is_quick else compute_poll_pause_s(trials.values(), time.monotonic()))
         # Saving the data, and each start, have their own limits.
         if not any(states[unit].sub == "condition" or trial.is_starting for unit, trial in trials.items()):
             remaining_s -= time.monotonic() - began_s
+
+
+def compute_poll_pause_s(trials: Iterable[Trial], now_s: float) -> float:
+    """One poll falls on the end of the watch. More follow quickly, since a trial needs a new result of its check then."""
+    left_s = max(math.inf if trial.answers_s is None else trial.answers_s + trial.watch_s for trial in trials) - now_s
+    return QUICK_POLL_S if -POLL_S < left_s <= 0 else min(POLL_S, abs(left_s))
 
 
 def is_making_progress(unit: str, paths: Sequence[str], within_s: float) -> bool:
