@@ -31,3 +31,5 @@ class StepContext:
         """Units of picluster whose files were created since systemd read its files."""
         self.image_store = ""
         """The folder of Podman's images, once Podman was asked for it."""
+        self.loaded_images: dict[str, str] = {}
+        """The ID of each image that these steps have found or put on the card, by name. Many services share one."""

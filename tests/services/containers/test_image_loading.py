@@ -3,6 +3,7 @@
 import json
 import platform
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -41,21 +42,31 @@ def image_step(name, *layers):
     return LoadImage(name, f"localhost/{name}:1", settings.digest, json.dumps(manifest).encode(), (settings, *layers))
 
 
+def make_node(root, place, podman, *steps):
+    """The node has received the parts of these steps, and notes each call of Podman in the file `calls`."""
+    stores = " ".join(f"{name}={podman.environment[name]}" for name in ("CONTAINERS_CONF", "CONTAINERS_STORAGE_CONF"))
+    (place / "podman").write_text(f'#!/bin/sh\necho "$@" >>{place}/calls\n{stores} exec /usr/bin/podman "$@"\n')
+    (place / "podman").chmod(0o755)
+    node = Node(str(root), Commands(f"{place}:/usr/bin:/usr/sbin"))
+    for part in (part for step in steps for part in step.parts):
+        (ensure_state_directory(node, "blobs") / part.digest).write_bytes(part.data)
+    return node
+
+
+def apply_steps(node, *steps):
+    talk = SimpleNamespace(is_disconnected=lambda: False, report_start=print, report_done=print)
+    execute_steps(StepContext(node, print, print, talk.is_disconnected), talk, [encode_step(step) for step in steps])
+
+
 @pytest.mark.slow
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 def test_images_with_a_common_layer_are_loaded_in_one_run(tmp_path):
     base = Blob(layer())
     steps = [image_step(name, base) for name in ("one", "two")]
     with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman:
-        stores = " ".join(f"{name}={podman.environment[name]}" for name in ("CONTAINERS_CONF", "CONTAINERS_STORAGE_CONF"))
-        Path(place, "podman").write_text(f'#!/bin/sh\n{stores} exec /usr/bin/podman "$@"\n')
-        Path(place, "podman").chmod(0o755)
-        node = Node(str(tmp_path), Commands(f"{place}:/usr/bin:/usr/sbin"))
-        blobs = ensure_state_directory(node, "blobs")
-        for part in (part for step in steps for part in step.parts):
-            (blobs / part.digest).write_bytes(part.data)
-        talk = SimpleNamespace(is_disconnected=lambda: False, report_start=print, report_done=print)
-        execute_steps(StepContext(node, print, print, talk.is_disconnected), talk, [encode_step(step) for step in steps])
+        node = make_node(tmp_path, Path(place), podman, *steps)
+        blobs = node.state_path("blobs")
+        apply_steps(node, *steps)
         assert len(podman.run("podman", "images", "--quiet").split()) == 2
 
         # A later image needs only the parts that the node lacks.
@@ -64,6 +75,20 @@ def test_images_with_a_common_layer_are_loaded_in_one_run(tmp_path):
         assert list_stored_layers(node) == [base.digest]
         third = image_step("three", base)
         (blobs / third.number).write_bytes(third.parts[0].data)
-        execute_steps(StepContext(node, print, print, talk.is_disconnected), talk, [encode_step(third)])
+        apply_steps(node, third)
         assert len(podman.run("podman", "images", "--quiet").split()) == 3
     assert not any(blobs.iterdir())
+
+
+@pytest.mark.slow
+@pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
+def test_services_with_the_same_image_call_podman_as_often_as_one(tmp_path):
+    first = image_step("one", Blob(layer()))
+    with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman:
+        node = make_node(tmp_path, Path(place), podman, first)
+        steps = [replace(first, service=f"app{number}") for number in range(5)]
+        apply_steps(node, *steps, replace(first, service="other", reference="localhost/other:1"))
+        calls = Path(place, "calls").read_text().splitlines()
+        assert [call.split()[-1] for call in calls if call.startswith("tag")] == ["localhost/one:1", "localhost/other:1"]
+        links = list(node.state_path("images").iterdir())
+        assert (len(links), {link.resolve(strict=True).name for link in links}) == (6, {first.number})

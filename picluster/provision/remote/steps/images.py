@@ -41,29 +41,40 @@ def load_image(context: StepContext, step: dict[str, Any]) -> bool:
     Failure if Podman refuses the image."""
     node = context.node
     image_id = str(step["number"])
+    name = str(step["reference"]).partition("@")[0]
     try:
         links = [ensure_state_directory(node, LINKS) / str(step["service"])]
-        discard_unfinished_load(context)
-        if not _has_image(context, image_id):
-            blobs = _find_received_blobs(context, [str(part["digest"]) for part in step["parts"]])
-            context.manifest.add({"kind": "image", "name": image_id})
-            links += _remove_links_to(context, image_id)
-            note = {"image": image_id, "layers": list(read_image_layers(node))}
-            put_file(node.locate(LOADING), json.dumps(note).encode(), 0o600)
-            context.wait("unpacking the image")
-            _pull_image(context, base64.b64decode(step["manifest"]), blobs)
-        node.commands.run("podman", "tag", image_id, str(step["reference"]).partition("@")[0])
-        if not context.image_store:
-            [context.image_store] = node.commands.run("podman", "info", "--format", STORE)
-        store = context.image_store
-        node.commands.run("sync", "--file-system", store, most_s=LOAD_TIMEOUT_S)
-        node.locate(LOADING).unlink(missing_ok=True)
-        sync_directory(node.locate(LOADING).parent)
+        if context.loaded_images.get(name) != image_id or not Path(context.image_store, image_id).exists():
+            links += _store_image(context, step, name)
+            context.loaded_images[name] = image_id
         for link in links:
-            put_link(link, f"{store}/{image_id}")
+            put_link(link, f"{context.image_store}/{image_id}")
     except OSError as error:
         raise build_write_failure(str(node.state_path("image")), error) from error
     return True
+
+
+def _store_image(context: StepContext, step: dict[str, Any], name: str) -> list[Path]:
+    """Return when the image is on the card under this name, with the links of other services that have to be restored."""
+    node = context.node
+    image_id = str(step["number"])
+    links = []
+    discard_unfinished_load(context)
+    if not _has_image(context, image_id):
+        blobs = _find_received_blobs(context, [str(part["digest"]) for part in step["parts"]])
+        context.manifest.add({"kind": "image", "name": image_id})
+        links = _remove_links_to(context, image_id)
+        note = {"image": image_id, "layers": list(read_image_layers(node))}
+        put_file(node.locate(LOADING), json.dumps(note).encode(), 0o600)
+        context.wait("unpacking the image")
+        _pull_image(context, base64.b64decode(step["manifest"]), blobs)
+    node.commands.run("podman", "tag", image_id, name)
+    if not context.image_store:
+        [context.image_store] = node.commands.run("podman", "info", "--format", STORE)
+    node.commands.run("sync", "--file-system", context.image_store, most_s=LOAD_TIMEOUT_S)
+    node.locate(LOADING).unlink(missing_ok=True)
+    sync_directory(node.locate(LOADING).parent)
+    return links
 
 
 def _remove_links_to(context: StepContext, image_id: str) -> list[Path]:
