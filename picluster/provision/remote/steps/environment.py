@@ -10,7 +10,6 @@ files do not contain the temporary path.
 
 from __future__ import annotations
 
-import compileall
 import re
 import shutil
 import sys
@@ -28,7 +27,7 @@ from picluster.provision.remote.steps.wheels import Wheel
 
 TEST_TIMEOUT_S = 120.0
 FOR_CONTROLLERS = (
-    r"/(rich/|picluster/(cards/|controller/|provision/software/|(.+/)?install(/|\.py)"
+    r"/(rich/|picluster/(apps/(commands|moves)/|cards/|controller/|provision/software/|(.+/)?install(/|\.py)"
     r"|provision/remote/(?!edits(/copies)?\.py|.*__init__)))"
 )
 """Modules that no daemon loads. Compiling takes most of the time of this step, so these are compiled when they are used."""
@@ -92,12 +91,19 @@ def _build_environment(
     if not script:
         raise Failure(f"no wheel provides the program {program}")
     _write_script(build_directory / "bin" / program, script, python)
-    compileall.compile_dir(site, quiet=2, rx=re.compile(re.escape(str(site)) + FOR_CONTROLLERS))
+    _compile_modules(context, build_directory, site)
     problem = _test_program(context, build_directory, program)
     if problem is not None:
         raise Failure(f"{program} fails with these wheels: {problem}")
     record_compiled_modules(build_directory)
     context.node.commands.run("sync", "--file-system", str(build_directory))
+
+
+def _compile_modules(context: StepContext, environment: Path, site: Path) -> None:
+    """Use all cores. A failure is ignored: a wheel may have modules for other Pythons, and the program's test follows."""
+    options = ("-qq", "-j0", "-x", re.escape(str(site)) + FOR_CONTROLLERS)
+    with suppress(CommandFailed):
+        context.node.commands.run(str(environment / "bin/python3"), "-IS", "-m", "compileall", *options, str(site))
 
 
 def _create_empty_environment(directory: Path) -> Path:
