@@ -21,10 +21,11 @@ class ModuleFinder:
     def __init__(self, sources: dict[str, str], bytecode: dict[str, bytes]) -> None:
         self._sources = sources
         self._bytecode = bytecode
+        self._packages = {name.rsplit(".", depth)[0] for name in sources for depth in range(1, name.count(".") + 1)}
 
     def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
         is_package = name not in self._sources
-        if is_package and not any(module.startswith(f"{name}.") for module in self._sources):
+        if is_package and name not in self._packages:
             return None
         return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # its base class is slow to import
 
