@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Collection, Mapping
 from copy import deepcopy
 from dataclasses import field, replace
@@ -19,7 +18,6 @@ from picluster.inventory.toml.writer import write_toml
 
 SOURCE = "the inventory of the Pis"
 Table = Mapping[str, Any]
-_LOADING = threading.Lock()
 
 
 @frozen_dataclass
@@ -102,7 +100,6 @@ def load_installed(text: str) -> Inventory:
 def read_installed(text: str) -> Inventory | None:
     """Load a node's inventory. Returns None if it has none, or one that is not valid."""
     try:
-        with _LOADING:  # the threads of all nodes ask at once, mostly for the same text
-            return load_installed(text) if text else None
+        return load_installed(text) if text else None
     except InventoryError:
         return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -23,6 +24,7 @@ from picluster.volumes.rules.record import Record, read_record
 from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed
 
 STORAGE_KINDS = ("btrfs", "drbd")
+_LOADING = threading.Lock()
 Value = TypeVar("Value")
 
 
@@ -138,8 +140,10 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
     journal = answer["journal"]
     records = answer["records"].items()
     needs = answer["needs"]
+    with _LOADING:  # the threads of all nodes come at once, mostly with the same text
+        inventory = read_installed(answer["inventory"])
     return Holdings(
-        read_installed(answer["inventory"]),
+        inventory,
         answer["files"],
         {name: read_record(stored) for name, stored in records if isinstance(stored, list)},
         _rebuild_values(Volume, answer["left"]),
