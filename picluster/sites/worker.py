@@ -76,8 +76,9 @@ def list_node_addresses(node: str, run_dir: Path, agent: AgentClient, file: Path
                 (run_dir / FIREWALL_REQUEST).touch()
                 written = text
         agent.rest(CACHE_S)
-        agent.await_start_queue(FOLLOW_S)
-        agent.wait(FOLLOW_S)
+        if written is not None:  # until then the ports are open, so the first list must be there before the first app
+            agent.await_start_queue(FOLLOW_S)
+            agent.wait(FOLLOW_S)
 
 
 def report_down_sites(place: NodeSettings, sites: Sites, agent: AgentClient) -> None:
