@@ -25,21 +25,13 @@ from picluster.core.secret_files import parse_secret_variables
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import BackupMaterial
-from picluster.provision.secrets import KeyMaker, Secrets, locate_secrets
+from picluster.provision.secrets import FIRST_SETUP, OWN_RECORDS, SIGNS_OF_USE, KeyMaker, Secrets, locate_secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
 from picluster.services.install.seed_archives import NOT_BROUGHT, NOT_BROUGHT_TEXT, has_other_files
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
-FIRST_SETUP = "first-setup"
-SIGNS_OF_USE = ("had-data", "applied.json")
-"""Files among the secrets which show that nodes have been set up."""
-NOT_COPIED = frozenset(
-    {"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"}
-    | {f"backup/{FIRST_SETUP}", *SIGNS_OF_USE}
-)
-"""Paths in the secrets that are this controller's own records, and would be wrong on another (docs/guides/nodes.md)."""
 
 
 @frozen_dataclass
@@ -197,7 +189,7 @@ def _list_inventory_files(inventory: Inventory, inventory_path: Path, secrets: S
     service_files = (inventory_path.parent / source for service in inventory.services for _, source in service.files)
     files = {file: file for file in (inventory_path, inventory_path.with_suffix(".images.json"), *service_files)}
     secret_files = (
-        file for file in _walk_files(secrets.directory) if file.relative_to(secrets.directory).as_posix() not in NOT_COPIED
+        file for file in _walk_files(secrets.directory) if file.relative_to(secrets.directory).as_posix() not in OWN_RECORDS
     )
     files |= {locate_secrets(inventory_path) / file.relative_to(secrets.directory): file for file in secret_files}
     return sorted((place, file) for place, file in files.items() if file.is_file())

@@ -28,6 +28,23 @@ KeyMaker = Callable[[str], tuple[str, str]]
 """Makes a key pair with a comment: the private file's text, and the public line."""
 SUFFIX = ".secrets"
 PRIVATE = 0o600
+BACKUP_MARKER = "backed-up"
+"""An empty file; its modification time is that of the owner's last backup of the secrets."""
+FIRST_SETUP = "first-setup"
+SIGNS_OF_USE = ("had-data", "applied.json")
+"""Files which show that nodes have been set up."""
+OWN_RECORDS = frozenset(
+    {BACKUP_MARKER, ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"}
+    | {f"backup/{FIRST_SETUP}", *SIGNS_OF_USE}
+)
+"""Paths in the secrets that are this controller's own records. They need no backup, and would be wrong on another
+controller (docs/guides/nodes.md)."""
+
+
+def list_secret_files(directory: Path) -> list[Path]:
+    """Return the files in a directory of secrets, without `OWN_RECORDS`."""
+    files = (file for file in directory.rglob("*") if file.is_file())
+    return [file for file in files if file.relative_to(directory).as_posix() not in OWN_RECORDS]
 
 
 @frozen_dataclass

@@ -25,7 +25,6 @@ from picluster.monitoring.doctor.evidence import (
     parse_examined_node,
 )
 from picluster.monitoring.doctor.network_checks import list_active_firewalls
-from picluster.monitoring.doctor.secret_checks import BACKUP_MARKER, FILES_WITHOUT_BACKUP
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, open_session
@@ -35,7 +34,7 @@ from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, Examine
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.secrets import locate_secrets, open_secrets
+from picluster.provision.secrets import BACKUP_MARKER, list_secret_files, locate_secrets, open_secrets
 
 
 def gather_cluster_evidence(
@@ -146,7 +145,7 @@ def inspect_secrets(path: Path) -> SecretsState:
         open_secrets(path)
     except PiclusterError as error:
         return SecretsState(str(directory), str(error))
-    files = [file for file in directory.rglob("*") if file.is_file() and file.name not in FILES_WITHOUT_BACKUP]
+    files = list_secret_files(directory)
     changed_s, newest = max((file.stat().st_mtime, str(file.relative_to(directory))) for file in files)
     backup_marker = directory / BACKUP_MARKER
     copied_s = backup_marker.stat().st_mtime if backup_marker.exists() else None

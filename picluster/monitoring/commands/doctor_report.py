@@ -21,7 +21,6 @@ from picluster.inventory import load
 from picluster.inventory.files import read_document
 from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
-from picluster.monitoring.doctor.secret_checks import FILES_WITHOUT_BACKUP
 from picluster.monitoring.history.journals import READ_HISTORY_S, fetch_node_history
 from picluster.monitoring.redaction import redact_if_secret
 from picluster.monitoring.report_fields import (
@@ -38,7 +37,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.secrets import locate_secrets
+from picluster.provision.secrets import list_secret_files, locate_secrets
 
 EVENTS = 30
 """The number of events that the report shows for each node."""
@@ -87,11 +86,7 @@ def build_report_text(
     heading."""
     inventory = evidence.inventory
     assert inventory is not None, "it was read from the path"
-    files = (
-        file
-        for file in locate_secrets(inventory_path).rglob("*")
-        if file.is_file() and file.name not in FILES_WITHOUT_BACKUP and file.suffix != ".pub"
-    )
+    files = (file for file in list_secret_files(locate_secrets(inventory_path)) if file.suffix != ".pub")
     secret_files = [decode(file.read_bytes(), str(file), lenient=True).text for file in files]
     redact_text: Callable[[str], str] = partial(redact_if_secret, inventory=inventory, secret_files=secret_files)
     redact_text = redact_text if _is_valid_inventory(inventory_path) else _omit_sentence

@@ -7,13 +7,7 @@ from collections.abc import Iterator
 
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, bad, good, hint, warning
-
-BACKUP_MARKER = "backed-up"
-"""An empty file beside the secrets; its modification time is that of the last backup."""
-FILES_WITHOUT_BACKUP = frozenset(
-    {BACKUP_MARKER, ".gitignore", "known_hosts", "lock", "history.jsonl", "had-data", "applied.json"}
-)
-"""The files beside the secrets that need no backup (docs/guides/nodes.md)."""
+from picluster.provision.secrets import BACKUP_MARKER
 
 NEW_CLUSTER_S = 7 * 86_400
 """How long a new cluster without a backup gets a hint instead of a warning."""

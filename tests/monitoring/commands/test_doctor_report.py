@@ -1,6 +1,7 @@
 """Nothing private reaches the report, even if every sentence of a node has it."""
 
 import json
+import shutil
 from contextlib import chdir
 from dataclasses import replace
 from urllib.parse import quote
@@ -16,11 +17,11 @@ from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.errors import BackupError
 from picluster.inventory.files import read_inventory
+from picluster.monitoring.commands.doctor_evidence import inspect_secrets
 from picluster.monitoring.commands.doctor_report import build_report_text
 from picluster.monitoring.doctor.checks import GROUPS, Check, Diagnosis
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import bad
-from picluster.monitoring.doctor.secret_checks import FILES_WITHOUT_BACKUP
 from picluster.monitoring.history.events import EventRecord
 from picluster.monitoring.report_fields import (
     ABOUT_MACHINES,
@@ -28,7 +29,7 @@ from picluster.monitoring.report_fields import (
     format_report_condition,
     format_report_event,
 )
-from picluster.provision.secrets import open_secrets
+from picluster.provision.secrets import list_secret_files, open_secrets
 from picluster.sites.commands.site_certificates import prepare_certificates
 from tests.dashboard import example
 from tests.provision.example_nodes import TRIXIE
@@ -98,11 +99,7 @@ def entry(unit, message, **more):
 @pytest.mark.slow
 def test_no_secret_is_in_it(inventory_path):
     folder = inventory_path.with_suffix(".secrets")
-    files = [
-        file
-        for file in folder.rglob("*")
-        if file.is_file() and file.name not in FILES_WITHOUT_BACKUP and file.suffix != ".pub"
-    ]
+    files = [file for file in list_secret_files(folder) if file.suffix != ".pub"]
     assert {"cluster.key", "controller", "notify.json", "volumes.pem", "password"} <= {file.name for file in files}
     lines = [line.strip() for file in files for line in file.read_text(errors="ignore").splitlines()]
     topic = json.loads((folder / "notify.json").read_text())["receivers"][1]["url"].rpartition("/")[2]
@@ -174,3 +171,14 @@ def test_it_has_versions_boards_services_and_conditions(inventory_path):
     assert "old: docker.io/library/redis:7" in text
     assert list_conditions(snapshot)
     assert all(f"{condition.kind.name}: " in text for condition in list_conditions(snapshot))
+
+
+@pytest.mark.slow
+def test_the_controllers_own_records_are_no_secrets_that_lack_a_backup(inventory_path, tmp_path):
+    folder = shutil.copytree(inventory_path.with_suffix(".secrets"), tmp_path / "home.secrets")
+    before = inspect_secrets(tmp_path / "home.toml")
+    (folder / "backup").mkdir(exist_ok=True)
+    for name in ("known_hosts", "known_hosts.old", "backup/first-setup", "applied.json"):
+        (folder / name).touch(0o600)
+    after = inspect_secrets(tmp_path / "home.toml")
+    assert after.changed_s == before.changed_s > 0

@@ -13,7 +13,6 @@ from pathlib import Path
 from picluster.backup.first_look import LookInFolder, LookOnServer
 from picluster.backup.places import REPOSITORY
 from picluster.backup.repository import FOLDER, build_repository
-from picluster.backup.secrets import FIRST_SETUP
 from picluster.controller.commands.generated_secrets import ASK_S, HAD_DATA, record_that_cluster_had_data
 from picluster.controller.edits.folder_needs import has_replicated_data, knows_of_data
 from picluster.controller.edits.requests import GetHoldings
@@ -26,6 +25,7 @@ from picluster.provision.node_context import BackupMaterial
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.node_client import LabelledStep, apply_steps
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.secrets import FIRST_SETUP
 from picluster.provision.steps import InstallPackages
 
 INSTALL_S = 3_600.0
