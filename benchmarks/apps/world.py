@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import subprocess
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from picluster.lab.booted.root_system import cache_directory_of
 from tests.machines.support.fresh import FreshStage
 from tests.machines.support.prepared_cards import PreparedWorld
 from tests.ordinary_days.twin import SYSTEM, DockerPi
+from tests.support.releases import RELEASES, unpack_release
 
 HOLDER = "pi1"
 SUCCESSOR = "pi2"
@@ -43,6 +45,14 @@ class ClusterStage(FreshStage):
     @property
     def names(self) -> tuple[str, ...]:
         return CLUSTER
+
+    def use_release(self, release: str) -> None:
+        """Type all later commands with this earlier release. An empty name keeps today's source."""
+        if release:
+            (program := self.world.directory / release).mkdir()
+            unpack_release(RELEASES[release], program, whole=True)
+            compileall.compile_dir(program / "picluster", quiet=2)  # as pip does for an owner
+            self.environment = {**self.environment, "PYTHONPATH": str(program)}
 
 
 def run_compose(world: FreshWorld, words: str) -> None:

@@ -27,6 +27,7 @@ from benchmarks.progress import Progress
 from picluster.errors import LabError
 from picluster.lab.booted.hardware import PROFILES, Hardware
 from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
+from tests.support.releases import RELEASES
 
 WITHOUT_PIS = "without-pis"
 WITH_PIS = "with-pis"
@@ -65,7 +66,10 @@ def main() -> int:
     )
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="repeat the inputs of an earlier run")
     parser.add_argument("--like", choices=tuple(PROFILES), default="", help="slow the Pis down to this board")
+    parser.add_argument("--release", choices=tuple(RELEASES), default="", help="measure an earlier release, with Pis only")
     options = parser.parse_args()
+    if options.release and options.only != WITH_PIS:
+        parser.error(f"--release needs --only {WITH_PIS}")
     hardware = Hardware(like=options.like)
     sizes = {
         part: (options.small or small, options.large or large)
@@ -84,7 +88,7 @@ def main() -> int:
     compileall.compile_dir(picluster.__path__[0], quiet=1)  # as pip does for an owner
     measurements: dict[str, Measurement] = {
         WITHOUT_PIS: measure_without_pis,
-        WITH_PIS: partial(measure_with_pis, hardware=hardware),
+        WITH_PIS: partial(measure_with_pis, hardware=hardware, release=options.release),
     }
     return max(run_part(part, measurements[part], pair, options.seed, options.runs) for part, pair in sizes.items())
 

@@ -162,10 +162,13 @@ class Bench:
             list(pool.map(self._run_ssh, self._members))
 
 
-def measure_with_pis(size: Size, chance: random.Random, runs: int, samples: Samples, hardware: Hardware) -> int:
+def measure_with_pis(
+    size: Size, chance: random.Random, runs: int, samples: Samples, hardware: Hardware, release: str
+) -> int:
     """Return the exit code. Raises LabError."""
 
     def measure(stage: ClusterStage) -> int:
+        stage.use_release(release)
         bench = Bench(stage, size, samples)
         bench.boot()
         registry = many_apps.registry()

@@ -27,7 +27,7 @@ from tests.household.images import Registry
 from tests.machines.support.fresh import new, put_cards_in
 from tests.ordinary_days.twin import SYSTEM
 from tests.scenarios.stage import Setting
-from tests.support.releases import RELEASES, unpack_release
+from tests.support.releases import RELEASES
 from tests.zoo.apps import APPS
 
 NAMES = ("node-red", "gitea", "wordpress", "home-assistant")
@@ -36,10 +36,7 @@ MARGIN_S = 0.5
 
 def found_cluster(world: WorldWithDocker, release: str) -> ClusterStage:
     stage = ClusterStage(world)
-    if release:
-        (program := world.directory / release).mkdir()
-        unpack_release(RELEASES[release], program, whole=True)
-        stage.environment = {**stage.environment, "PYTHONPATH": str(program)}
+    stage.use_release(release)
     new(stage)
     put_cards_in(stage, *CLUSTER)
     return stage
