@@ -10,9 +10,11 @@ import getpass
 import os
 import re
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TextIO
 
-from picluster.core.console.progress_line import PROGRESS_LINE
+from picluster.core.console.progress_line import PROGRESS_LINE, can_redraw
 from picluster.core.portable.console import HIDDEN_MARK, has_keyboard, is_answered_by_pipe
 from picluster.core.texts.layout import COMMAND, format_next_steps, pad_command, wrap_text
 from picluster.errors import AccessError, PiclusterError
@@ -108,6 +110,19 @@ def show_next_steps(*steps: str) -> None:
 def show_progress(text: str) -> None:
     """Say what the command is doing. In a terminal, the next output of this module replaces it."""
     PROGRESS_LINE.show(f"{_escape_control_characters(text)}{ONGOING}")
+
+
+@contextmanager
+def show_step(text: str) -> Iterator[None]:
+    """Show progress during the block, but only in a terminal: for steps that are too many or too short for a log."""
+    if not can_redraw(sys.stderr):
+        yield
+        return
+    show_progress(text)
+    try:
+        yield
+    finally:
+        PROGRESS_LINE.erase()
 
 
 def show_activity(text: str) -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import date
 from functools import cache, partial
 from pathlib import Path
 
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message, show_step
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, option
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -152,10 +152,13 @@ def _look_up_all(services: Sequence[Service], images: ContainerImages) -> tuple[
     ImageError if they have failed for all."""
     findings = []
     failures = []
-    for service in services:
+    by_image: dict[str, ImageUpdates] = {}
+    for service, image in ((service, service.container.image) for service in services if service.container):
         try:
-            if service.container:
-                findings.append(_look_up_updates(service, service.container.image, images))
+            if image not in by_image:
+                with show_step(f"looking up {image}"):
+                    by_image[image] = _look_up_updates(service, image, images)
+            findings.append(replace(by_image[image], service=service))
         except ImageError as error:
             failures.append(f"{service.name} could not be checked: {error}")
     if failures and not findings:

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import sys
 import threading
 from datetime import date
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -31,6 +32,7 @@ class Registry(BaseHTTPRequestHandler):
     """Its pages have two tags, however many are asked for."""
 
     def do_GET(self):
+        self.server.requests.append(self.path)
         url = urlsplit(self.path)
         _, _, name, kind, which = url.path.split("/")
         tags = [tag for image, tag in self.server.tags if image == name]
@@ -59,6 +61,7 @@ class Home(HTTPServer):
         super().__init__(("127.0.0.1", 0), Registry)
         self.file, self.place, self._capsys = folder / "home.toml", f"127.0.0.1:{self.server_port}", capsys
         self.tags, self.blobs, self.lists_tags = {}, {}, True
+        self.requests = []
         for name, tags in TAGS.items():
             for tag in tags:
                 self.push(name, tag, "16.4" if tag == "latest" else tag)
@@ -279,3 +282,18 @@ def test_one_image_that_its_registry_lacks_does_not_end_the_lookup_of_the_others
     shown = home.update("--to", "newest", code=1)
     assert ("✗ gone could not be checked" in shown, home.images) == (True, ["gone:1", "notes:1.10.1"])
     assert "has no tag 1" in home.update("gone", code=2)
+
+
+def test_an_image_that_services_share_is_looked_up_once(home):
+    home.write(one="worker:1.9.0", two="worker:1.9.0")
+    home.update("--to", "newest", "--yes")
+    assert home.images == ["worker:1.10.1"] * 2
+    assert home.requests.count("/v2/worker/manifests/1.9.0") == 1
+
+
+def test_only_a_terminal_shows_which_image_is_looked_up(home, monkeypatch):
+    home.write(one="worker:1.9.0")
+    assert "looking up" not in home.update("--dry-run")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    monkeypatch.setenv("TERM", "xterm")
+    assert "looking up worker:1.9.0 …" in home.update("--dry-run")
