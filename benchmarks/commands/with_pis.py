@@ -32,6 +32,7 @@ MOST_APPS = FIRST_DOCKER_ADDRESS - FIRST_ADDRESS
 """Each needs an address on the cluster, and one under Docker."""
 PATIENCE_S = 1_800.0
 DEGRADED = 1
+SILENT_S = 2.0
 BESIDE_COMPOSE = {
     "ps": ("ps", "ps"),
     "logs": (f"logs {APP}", "logs"),
@@ -115,6 +116,8 @@ class Bench:
         said = self._stage.picluster(*line.split(), answers=[(YES, "y")] * 3, code=None, most_s=PATIENCE_S)
         if not 0 <= said.code <= worst_code:
             raise LabError(f"picluster {line} ended with {said.code}. It showed:\n{said.screen}")
+        if said.silent_s > SILENT_S:
+            print(f"picluster {line} showed no progress for {said.silent_s:.1f} s", flush=True)
         return said.took_s
 
     def _settle(self) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from picluster.agent.requests import StartService, StopService
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_lines, show_progress
+from picluster.core.console.dialogue import show_lines, show_progress, show_step
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import ServiceView
@@ -44,7 +44,8 @@ def control_services(
         cluster.ask(None, StartService(name, cluster.identity) if action == "start" else StopService(name, lasting))
     views = []
     for name in reversed(names) if action == "stop" else names:
-        views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress, watch=watch))
+        with show_step(f"waiting for {name} to {action}"):
+            views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress, watch=watch))
         if action != "stop" and not views[-1].runs_on and not views[-1].is_side_part:
             break
     return views

@@ -29,6 +29,8 @@ class Said:
     took_s: float
     screen: str
     """Without the lines that it has erased again, such as its progress."""
+    silent_s: float
+    """How long it took to show anything."""
 
 
 def typed(
@@ -55,9 +57,11 @@ def typed(
                 termios.tcsetwinsize(0, (24, columns))
             _become(command, directory, {**environment, "COLUMNS": str(columns)})
     text, seen, left = "", 0, list(answers)
+    shown = None
     try:
         while (data := _read(terminal, began + most_s, meanwhile)) is not None:
             text += data
+            shown = shown or time.monotonic()
             while left and (found := re.search(left[0][0], plain(text[seen:]))):
                 seen = len(text)
                 answer = left.pop(0)[1]
@@ -72,7 +76,8 @@ def typed(
     finally:
         os.close(terminal)
     code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    return Said(code, plain(text), time.monotonic() - began, screen(text))
+    ended = time.monotonic()
+    return Said(code, plain(text), ended - began, screen(text), (shown or ended) - began)
 
 
 def plain(text: str) -> str:

@@ -25,6 +25,7 @@ from picluster.apps.repeated_loads import load, reusing_loads
 from picluster.apps.routes.decisions import RouteOutcome
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
+from picluster.core.console.dialogue import show_step
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, PiclusterError
@@ -164,7 +165,8 @@ class Survey:
                     folders=folders,
                 )
                 check_answers(answers)
-                added = batch.add(project, {**answers, "name": name}, known_facts)
+                with show_step(f"planning {name}"):
+                    added = batch.add(project, {**answers, "name": name}, known_facts)
             except PiclusterError as error:
                 yield Candidate(name, why_not=str(error.mistakes[0] if isinstance(error, InventoryError) else error))
             else:
