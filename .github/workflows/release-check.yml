@@ -34,7 +34,7 @@ jobs:
       - uses: ./.github/actions/release-check
         with:
           arguments: --shard ${{ matrix.number }}/${{ strategy.job-total }}
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v7
         if: ${{ !cancelled() }}
         with:
           name: shard-${{ matrix.number }}
@@ -56,7 +56,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v8
         with:
           pattern: shard-*
           path: build/shards
@@ -64,7 +64,7 @@ jobs:
         with:
           arguments: --merge build/shards/*/journal
       - name: Keep the files to commit
-        uses: actions/upload-artifact@v5
+        uses: actions/upload-artifact@v7
         with:
           name: records
           path: |

@@ -28,7 +28,7 @@ jobs:
           installed/bin/pip install "$GITHUB_WORKSPACE/dist/picluster_toolkit-${GITHUB_REF_NAME#v}-py3-none-any.whl[console]"
           installed/bin/picluster docs first-cluster >/dev/null
           installed/bin/picluster demo --script
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: dist/
