@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import ssl
 import struct
 import time
 from contextlib import closing
@@ -73,12 +74,24 @@ class House:
         return self._visit(address, "notes.home", "/cgi-bin/mongo", body=message)[1]
 
     def _visit(self, address, name, path="/", headers=None, body=None):
-        """Return the status, and the page or else what went wrong."""
-        with self._stage.world.controller.enter(), closing(http.client.HTTPConnection(address, timeout=10)) as connection:
-            try:
+        """Return the status, and the page or else what went wrong. Like a browser, it follows a redirect to HTTPS."""
+        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+
+        def ask(*, is_encrypted):
+            with closing(http.client.HTTPConnection(address, 443 if is_encrypted else 80, timeout=10)) as connection:
+                if is_encrypted:
+                    connection.connect()
+                    connection.sock = unverified.wrap_socket(connection.sock, server_hostname=name)
                 connection.request("POST" if body else "GET", path, body, {"Host": name, **(headers or {})})
                 response = connection.getresponse()
+                if not is_encrypted and response.getheader("Location") == f"https://{name}{path}":
+                    return ask(is_encrypted=True)
                 return response.status, response.read() if response.status == 200 else b"status %d" % response.status
+
+        with self._stage.world.controller.enter():
+            try:
+                return ask(is_encrypted=False)
             except (OSError, http.client.HTTPException) as error:
                 return 0, repr(error).encode()
 
