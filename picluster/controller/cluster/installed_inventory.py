@@ -191,7 +191,9 @@ def _read_running_inventory(holdings: Holdings) -> str:
             name
         ):
             running = running.with_services(StoredInventory.read(earlier).services)
-    return running.to_text() if running != installed and read_installed(running.to_text()) else holdings.text
+    if running != installed and read_installed(running.to_text()):
+        return running.to_text()
+    return holdings.text and f"{holdings.text.rstrip()}\n"  # nodes tell it without the end of its last line
 
 
 def _extract_service_sections(tables: Table, kinds: Iterable[str]) -> dict[str, object]:

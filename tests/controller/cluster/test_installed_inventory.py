@@ -48,6 +48,11 @@ def test_the_node_that_got_its_inventory_last_counts_and_the_differences_are_nam
     assert find_installed_services(nodes, f"# Mine.\n{NODES}{NOTES.format(2)}".encode()) == InstalledServices()
 
 
+def test_a_waiting_edit_leaves_the_file_of_the_nodes_as_it_is():
+    theirs = NODES + NOTES.format(1)
+    assert merged(NODES + NOTES.format(2), node(theirs.strip()))[1] == theirs.encode(), "nodes tell it stripped"
+
+
 def test_services_that_need_a_node_which_the_file_lacks_are_refused():
     theirs = f'{NODES}[nodes.pi4]\n[nodes.pi5]\n[addresses.web]\naddress = "192.0.2.50"\ncandidates = ["pi4"]\n'
     with pytest.raises(PiclusterError, match="add --with-edits"):
