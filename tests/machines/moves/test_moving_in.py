@@ -217,8 +217,9 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         assert "picluster services kept" in said
         after_the_move = path.read_text()
         path.write_text(before_the_move)
-        for line in ("up --yes", "up --yes --wait 1m --json", "upgrade --yes"):
+        for line in ("up --yes", "up --yes --wait 1m --json"):
             assert "[apps.notes]" in owner.asks(line, 2)
+        assert "cluster.toml" not in owner.asks("upgrade --yes --diff", 0), "the edit waits for up"
         path.write_text(after_the_move)
         assert "TZ" not in owner.asks("exec gitea/server env", 0)
         assert "6000000 /note.db" in owner.asks(
