@@ -97,7 +97,7 @@ def refuse_a_difference(stage, owner, docker):
     assert stage.pi(node).run("cat", f"{folder}/pages/fetched.eml").strip() == "new"
     assert list_sides(stage, docker) == ["docker"]
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a run in the background would pass on that it is ignored
-    owner.asks(UP, 130, [(YES, "y"), ("y", press_ctrl_c)])
+    owner.asks(UP, 130, [(YES, "y"), (YES, "y"), ("starting notes on the Pis", press_ctrl_c)])
     assert list_sides(stage, docker) == ["docker"]
     compose.write_text(text)
 
