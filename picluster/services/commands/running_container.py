@@ -1,7 +1,8 @@
 """Finds the container that a name means, and the node that runs it or has its data."""
 
 import math
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar, cast
@@ -27,6 +28,8 @@ from picluster.services.orders.control import get_service_view
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 Value = TypeVar("Value")
+RECOVERY_S = 5.0
+WATCH_STEP_S = 0.25
 
 
 def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
@@ -74,11 +77,11 @@ def reach_container(session: Session, service: Service, command: str) -> Iterato
     """Yield where the container's data can be used. One that does not run is stopped for the block in the name of
     `command`. So is one that keeps exiting, since each of its exits would close the volumes."""
     cluster = Cluster(session.pool, session.inventory)
-    snapshot = cluster.fetch_snapshot()
+    snapshot, is_up = watch_container(cluster.fetch_snapshot, service.name)
     view = get_service_view(snapshot, service.name)
     names: Sequence[str] = view.active_on
     with OwnedStop(cluster, command, Purpose.USE_DATA, show_progress) as stop:
-        if is_down := not is_container_up(view):
+        if is_down := not is_up:
             refuse_unless_in_control(snapshot, [service], needs_orders=not view.stopped)
             if not view.stopped:
                 show_message(f"{service.name} is not running, and is kept from starting until this has ended")
@@ -91,6 +94,20 @@ def reach_container(session: Session, service: Service, command: str) -> Iterato
         is_oneshot = service.container is not None and service.container.oneshot
         has_ended = is_oneshot or any(report.find_reason(Code.WORK_DONE) for report in view.nodes)
         yield ContainerAccess(nodes, not (is_down or has_ended))
+
+
+def watch_container(fetch_snapshot: Callable[[], ClusterSnapshot], name: str) -> tuple[ClusterSnapshot, bool]:
+    """Return the cluster's state, and whether the container is up. One that has just crashed is watched until it has
+    recovered or exits again, since a container that keeps exiting runs for a moment each time."""
+    view = get_service_view(snapshot := fetch_snapshot(), name)
+    if crash := view.recent_crash:
+        deadline_s = time.monotonic() + RECOVERY_S - crash.ago_s
+        while is_container_up(view) and time.monotonic() < deadline_s:
+            time.sleep(WATCH_STEP_S)
+            view = get_service_view(snapshot := fetch_snapshot(), name)
+            if view.recent_crash and view.recent_crash.at_s > crash.at_s:
+                return snapshot, False
+    return snapshot, is_container_up(view)
 
 
 def is_container_up(view: ServiceView) -> bool:
