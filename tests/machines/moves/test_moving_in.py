@@ -237,7 +237,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         time.sleep(10)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
         stage.until(lambda: list_tried_apps(stage) == set(address), "all are tried", 180.0)
-        assert str(address["gitea"]) in owner.asks("ps", 0)
+        assert "http://gitea.local:3000/" in owner.asks("ps", 0)
         diagnosis = fetch_json(stage, "doctor")
         problems = json.dumps([finding for finding in diagnosis["findings"] if finding["verdict"] != "good"])
         assert [name for name in ("10.88.0.1", "podman0") if name in problems] == []
