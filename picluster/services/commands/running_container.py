@@ -1,7 +1,6 @@
 """Finds the container that a name means, and the node that runs it or has its data."""
 
 import math
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import TypeVar, cast
 
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
+from picluster.agent.clients.waiting import Wait
 from picluster.core.app_marks import describe_refusal
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import show_message, show_progress
@@ -29,7 +29,6 @@ from picluster.services.orders.owned_stop import OwnedStop, Purpose
 
 Value = TypeVar("Value")
 RECOVERY_S = 5.0
-WATCH_STEP_S = 0.25
 
 
 def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
@@ -100,10 +99,10 @@ def watch_container(fetch_snapshot: Callable[[], ClusterSnapshot], name: str) ->
     """Return the cluster's state, and whether the container is up. One that has just crashed is watched until it has
     recovered or exits again, since a container that keeps exiting runs for a moment each time."""
     view = get_service_view(snapshot := fetch_snapshot(), name)
-    if crash := view.recent_crash:
-        deadline_s = time.monotonic() + RECOVERY_S - crash.ago_s
-        while is_container_up(view) and time.monotonic() < deadline_s:
-            time.sleep(WATCH_STEP_S)
+    if (crash := view.recent_crash) and crash.ago_s < RECOVERY_S:
+        for _ in Wait(RECOVERY_S - crash.ago_s):
+            if not is_container_up(view):
+                break
             view = get_service_view(snapshot := fetch_snapshot(), name)
             if view.recent_crash and view.recent_crash.at_s > crash.at_s:
                 return snapshot, False
