@@ -5,32 +5,60 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
-from picluster.core.console.dialogue import ask_at_terminal, show_message
+from picluster.core.console.dialogue import ONGOING, ask_at_terminal, show_message
 from picluster.core.console.log_lines import clean_log_line
 from picluster.core.console.progress_line import PROGRESS_LINE, REPEAT_S, RepetitionFilter, can_redraw
 from picluster.core.model.inventory import Node
+from picluster.core.texts.amounts import join_first_few
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.progress_table import ProgressTable
 
 COLOURS = (36, 33, 35, 32, 34, 96, 93, 95)
 """The colours of the nodes' names before their lines, in turn (ECMA-48 SGR)."""
+SLOW_LOGIN_S = 1.0
 
 
 class QuietWatcher:
-    """A watcher that records progress without showing it, and asks questions. It is the base class of all watchers."""
+    """A watcher that asks questions, and shows no progress but slow logins. It is the base class of all watchers."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self.ledger = ProgressTable(node.name for node in nodes)
+        self._logins_began_s: dict[str, float] = {}
+        self._login_text = ""
+        self._covered_text = ""
+        """The command's own progress, which returns after the logins."""
+
+    @contextmanager
+    def time_login(self, node: str) -> Iterator[None]:
+        """Any thread may call this."""
+        self._logins_began_s[node] = time.monotonic()
+        try:
+            yield
+        finally:
+            self._logins_began_s.pop(node, None)
 
     def handle_progress(self, progress: Progress) -> None:
         """Record a node's progress message in the table, and print nothing."""
         self.ledger.record(progress)
 
     def tick(self) -> None:
-        """Do nothing, since this watcher has no display to redraw."""
+        """In a terminal, name the nodes whose logins keep the command waiting, as those of dead Pis do."""
+        slow_since_s = time.monotonic() - SLOW_LOGIN_S
+        slow = sorted(node for node, began_s in self._logins_began_s.copy().items() if began_s < slow_since_s)
+        text = f"connecting to {join_first_few(slow)}{ONGOING}" if slow and can_redraw(sys.stderr) else ""
+        if text == self._login_text:
+            return
+        if PROGRESS_LINE.text != self._login_text or not self._login_text:
+            self._covered_text = PROGRESS_LINE.text
+        self._login_text = text
+        if text or self._covered_text:
+            PROGRESS_LINE.show(text or self._covered_text)
+        else:
+            PROGRESS_LINE.erase()
 
     def answer(self, question: str, *, secret: bool) -> str:
         """Ask the user a question at the terminal, and return the answer. A secret answer is not echoed."""
@@ -126,6 +154,7 @@ class PrefixedOutput(QuietWatcher):
         """Record a progress message. If it is a line of output or a failure, print it after the node's name."""
         super().handle_progress(progress)
         if progress.kind is ProgressKind.OUTPUT:
+            PROGRESS_LINE.erase()
             print(f"{self._format_prefix(progress.node)} {progress.text}", flush=True)
         elif progress.kind is ProgressKind.FAILED:
             show_message(f"{progress.node:<{self._width}} ✗ {progress.text}")

@@ -89,7 +89,8 @@ def open_session(
         """Log in to a node, or raise AccessError if it is still absent."""
         if node.name in absent:
             raise AccessError("it has not appeared yet")
-        shell = connector.open(node)
+        with watcher.time_login(node.name):
+            shell = connector.open(node)
         try:
             if not accepts_older:
                 refuse_older_release(node.name, shell)

@@ -17,6 +17,7 @@ from pathlib import Path
 Answer = str | Callable[[str], str]
 
 COLUMNS = 160
+SLOW_LOGINS = re.compile(r"\rconnecting to [^\r\n]* …(?:\r(?!connecting to ))?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +26,7 @@ class Said:
 
     code: int
     text: str
-    """All of it, as plain lines."""
+    """All of it, as plain lines, except `SLOW_LOGINS`: any command may show them on a busy machine."""
     took_s: float
     screen: str
     """Without the lines that it has erased again, such as its progress."""
@@ -77,7 +78,7 @@ def typed(
         os.close(terminal)
     code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     ended = time.monotonic()
-    return Said(code, plain(text), ended - began, screen(text), (shown or ended) - began)
+    return Said(code, SLOW_LOGINS.sub("", plain(text)), ended - began, screen(text), (shown or ended) - began)
 
 
 def plain(text: str) -> str:

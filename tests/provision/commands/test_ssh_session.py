@@ -34,6 +34,7 @@ from picluster.provision.ssh.credentials import PasswordAttempts
 from picluster.provision.ssh.keys import make_key_pair
 from tests.cli.test_verbs import PICLUSTER
 from tests.controller.shells import inventory_of, nodes_of
+from tests.machines.support.terminal import typed
 
 pytestmark = pytest.mark.slow
 
@@ -215,6 +216,13 @@ name = "home"
 address = "127.0.0.1"
 ssh_port = {port}
 """
+WEB = """
+[addresses.web]
+address = "192.0.2.10"
+[services.web]
+address = "web"
+unit = "web.service"
+"""
 
 
 def test_a_node_that_is_not_there_is_a_result_and_no_traceback(nowhere: Path) -> None:
@@ -227,6 +235,20 @@ def test_a_node_that_is_not_there_is_a_result_and_no_traceback(nowhere: Path) ->
     ran = in_directory(nowhere, "run", "-i", "home.toml", "--json", "--", "uptime")
     assert ran.returncode == 2
     assert json.loads(ran.stdout)["nodes"][0]["error"]
+
+
+@pytest.mark.parametrize("line", ["stop web", "maintenance on", "availability --json", "run -- uptime"])
+def test_a_command_names_the_node_that_keeps_it_waiting(nowhere, line):
+    def hang_up(_words):
+        server.close()
+        return ""
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        (nowhere / "home.toml").write_text(INVENTORY.format(port=server.getsockname()[1]) + WEB)
+        command = ["sh", "-c", 'stty -echo && exec "$@"', "sh", *PICLUSTER, *line.split()]
+        said = typed(command, [("connecting to pi1 …", hang_up)], directory=nowhere, environment=build_lab_environment())
+        assert server.fileno() == -1, said.text
+    assert "connecting to" not in said.screen
 
 
 def test_up_tells_once_why_a_node_cannot_be_changed(nowhere: Path) -> None:
