@@ -11,6 +11,7 @@ from ipaddress import ip_address
 
 import pytest
 
+from picluster.controller.plan.address_probes import REACH_S
 from picluster.controller.plan.commands.provisioners import is_address_reachable
 from picluster.core.model.inventory import FloatingAddress
 from picluster.sites.readiness import BUSY, LEAVING, READY
@@ -110,7 +111,7 @@ def test_requests_end_before_their_address_moves_and_new_ones_wait(tmp_path):
         assert {status for status, _ in answers} == {200}
         assert reverse_proxy.ask("photos.home", most_s=0.8, at=FLOATING)[0] == 0, "whoever has the address next answers that"
         assert reverse_proxy.ask("photos.home")[0] == 200, "other addresses go on"
-        assert is_address_reachable(FloatingAddress("web", ip_address(FLOATING), "eth0", ()), reverse_proxy.port), (
+        assert is_address_reachable(FloatingAddress("web", ip_address(FLOATING), "eth0", ()), reverse_proxy.port, REACH_S), (
             "up waits for the address"
         )
         assert reverse_proxy.ask("photos.home", at=FLOATING)[0] == 200

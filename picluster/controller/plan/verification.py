@@ -12,12 +12,13 @@ from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, build_agent_report, sees_all_well
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import RestartService
+from picluster.controller.plan.address_probes import Reach, find_silent_addresses
 from picluster.controller.plan.app_addresses import describe_app_addresses
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
-from picluster.core.model.inventory import FloatingAddress, Node
+from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.model.vitals import CompanionStatus
 from picluster.core.texts.amounts import join_with_and
@@ -35,7 +36,6 @@ from picluster.services.health.readiness_wait import (
     fetch_last_lines,
     wait_until_services_answer,
 )
-from picluster.services.old_addresses.ports import is_only_passed_on
 from picluster.services.rehearsals.waiting import format_takeover_lines, list_takeovers, wait_for_rehearsals
 from picluster.services.updates.requests import IsAtWork
 from picluster.services.updates.rollout import ANSWER_S
@@ -47,9 +47,6 @@ RECORDS_S = 60.0
 """The holder of a volume compares the voters' records every 30 s."""
 COMPANION_S = 20.0
 """How long a companion may take to start and to open its pins."""
-
-Reach = Callable[[FloatingAddress, int], bool]
-"""Whether the floating address answers this machine on this TCP port, by accepting or refusing the connection."""
 
 
 class Verification:
@@ -288,16 +285,11 @@ class Verification:
             if not configuration.has_quorum([voter for voter in configuration.voters if voter not in fresh]):
                 return (*problems[:-1], f"{problems[-1]}, so the cluster has no majority and cannot start")
             health = replace(health, unheard={name: count for name, count in health.unheard.items() if name not in fresh})
-        addresses = [address for address in self._inventory.configuration.addresses if health.holders.get(address.name)]
-        holders = {address.name: self._node_named(str(health.holders[address.name])) for address in addresses}
-        # The SSH port of an old address is passed on.
-        ports = {name: holder.access.port for name, holder in holders.items()}
-        ports |= {one.name: holders[one.name].port for one in addresses if is_only_passed_on(self._inventory, one)}
-        silent = [address for address in addresses if not self._reach(address, ports[address.name])]
+        holders = {address: node for address, name in health.holders.items() if (node := self._inventory.node(name or ""))}
         unreached = (
             f"{floating.name} ({floating.address}) is not reachable from this machine, "
             f"though {holders[floating.name].name} holds it"
-            for floating in silent
+            for floating in find_silent_addresses(self._inventory, holders, self._reach)
         )
         return (*problems, *health.describe_problems(), *unreached)
 

@@ -157,9 +157,8 @@ class Stage:
             return 0, ()
         return self.status.of(name)
 
-    def reach(self, floating: FloatingAddress, port: int) -> bool:
-        assert (floating.name, port) == ("web", 22)
-        return self.answers
+    def reach(self, floating: FloatingAddress, port: int, _most_s: float) -> bool:
+        return self.answers and (floating.name, port) == ("web", 22)
 
     def up(self, pool: NodePool, *resources: Resource, blueprint: Small | None = None) -> ClusterProvisioner:
         return ClusterProvisioner(

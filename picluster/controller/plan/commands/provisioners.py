@@ -32,10 +32,6 @@ from picluster.services.updates.rollout import Rollout
 from picluster.services.updates.update import UpdateContext
 from picluster.volumes.commands.disk_erasure import DiskErasureConsent
 
-REACH_S = 8.0
-"""How long a floating address may take to answer. A reverse proxy that has just stopped keeps new connections waiting for 4
-s, and TCP may not try again before the seventh second."""
-
 
 class ProvisionerFactory:
     """Holds what all plans of a run share."""
@@ -142,7 +138,7 @@ def _list_updated_services(settings: UpSettings, inventory: Inventory) -> list[s
     return named + [service.name for service in inventory.services if service.generated_files and settings.names]
 
 
-def is_address_reachable(floating: FloatingAddress, port: int) -> bool:
+def is_address_reachable(floating: FloatingAddress, port: int, most_s: float) -> bool:
     """Return whether the address answers on this TCP port; also True if this machine cannot tell, since the agents have
     reported it."""
-    return probe_host_by_tcp(floating.address, port, REACH_S) is not False
+    return probe_host_by_tcp(floating.address, port, most_s) is not False
