@@ -233,14 +233,17 @@ def test_the_users_stop_is_never_ended(home, is_stopped_first, end):
     assert home.running
 
 
-@pytest.mark.parametrize("is_killed", [False, True])
-def test_a_dependency_that_the_command_has_started_stops_again(home, is_killed):
+@pytest.mark.parametrize("end", ["end", "killed", "power cut"])
+def test_a_dependency_that_the_command_has_started_stops_again(home, end):
     home.order(STOP)
     orders = OwnedStop(home.connect("a1"), "services run", Purpose.KEEP_DOWN)
     assert [view.runs_on for view in orders.start(["home"])] == [("pi1",)]
-    if not is_killed:
+    if end == "end":
         orders.end()
     home.logins.close()
+    if end == "power cut":
+        home.cut_and_boot(*NAMES)
+        home.until_held()
     home.run(8_000)
     assert (home.running, home.view().order_stored_on) == ([], NAMES)
 
