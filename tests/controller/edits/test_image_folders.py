@@ -38,6 +38,7 @@ def verdict_of(old, new, having=(), running="", off=""):
         "the only one": (COMPOSE, {"having": ["pi2"]}, "pi2"),
         "it is stopped": (COMPOSE, {"having": ["pi1", "pi2"]}, "picluster services start wiki"),
         "a Pi is off": (COMPOSE, {"having": ["pi1"], "off": "pi2"}, "when all nodes are reachable"),
+        "only the Pi that is off may have files": (COMPOSE, {"off": "pi2"}, "when all nodes are reachable"),
         "a new volume begins elsewhere": (
             "services: {web: {image: 'example/web:1', read_only: true}}",
             {"having": ["pi2"]},
