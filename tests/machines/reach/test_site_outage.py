@@ -98,6 +98,8 @@ def test_a_site_without_a_backend_is_down_and_the_owner_hears_of_it_once(stage):
         stage.until(lambda: fetch_status(stage, 7654, "/health") == 200, "/health passes")
         assert fetch_status(stage, 80, "/name") == 200
         stage.until(lambda: (["service:hello"], True) in list_messages(), "the all-clear arrives", 90.0)
+        # A sender that dies before the others know of its message is followed by a repetition.
+        stage.until(lambda: stage.picluster("notify", code=None).code == 0, "no Pi has a message queued")
 
         stage.world.cut(successor)
         stage.until(lambda: ([f"node:{successor}"], False) in list_messages(), "a failover is told", 90.0)
