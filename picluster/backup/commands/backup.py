@@ -198,7 +198,7 @@ def list_here(service_names: Sequence[str], *, also: bool, as_json: bool) -> int
     Listing the first repository also corrects the node's records. With `also`, the second repository is listed instead.
     `service_names` limits the versions to those services; empty means all.
     """
-    from picluster.backup.commands.node_agent import can_open_volumes  # noqa: PLC0415  as above
+    from picluster.backup.commands.node_agent import can_open_volumes, report_backups_now  # noqa: PLC0415  as above
     from picluster.backup.commands.on_node import open_node_backups, print_result  # noqa: PLC0415  as above
 
     node = open_node_backups(also=also)
@@ -210,6 +210,8 @@ def list_here(service_names: Sequence[str], *, also: bool, as_json: bool) -> int
     )
     names = [*service_names, *filter_backed_up_names(inventory, service_names)]
     candidates = [service for service in list_backed_up_services(inventory, node.name) if not names or service.name in names]
+    if not also:
+        report_backups_now([service.name for service in candidates], node.backup.places)
     listing: dict[str, Any] = {
         "here": [service.name for service in node.list_local_services() if service in candidates],
         "able": [service.name for service in candidates if can_open_volumes(service)],

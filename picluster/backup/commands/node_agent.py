@@ -32,7 +32,7 @@ class LocalAgent(Agents):
 
 
 def report_backups_now(services: Sequence[str], places: Sequence[str]) -> None:
-    """Let `status` show a backup as soon as it has its ✓. If the agent is away, the companion tells it later."""
+    """Let `status` show changed records as soon as the command ends. If the agent is away, the companion tells it later."""
     with suppress(ControlError):
         for request in build_reports(services, Path(SHARED_BACKUP_RECORDS_PATH), time.time(), places):
             ask(RUN_DIR, request)
