@@ -158,7 +158,8 @@ class Stage:
         return self.status.of(name)
 
     def reach(self, floating: FloatingAddress, port: int, _most_s: float) -> bool:
-        return self.answers and (floating.name, port) == ("web", 22)
+        assert (floating.name, port) in {("web", 7654), ("web", 22)}
+        return self.answers and port == 22
 
     def up(self, pool: NodePool, *resources: Resource, blueprint: Small | None = None) -> ClusterProvisioner:
         return ClusterProvisioner(
