@@ -32,7 +32,7 @@ def find_silent_addresses(inventory: Inventory, holders: Mapping[str, Node], rea
             if not reach(floating, holder.port, REACH_S):
                 yield floating
         elif link not in behind_firewall and not reach(floating, holder.port, QUICK_S):
-            if reach(floating, holder.access.port, REACH_S):
-                behind_firewall.add(link)
-            else:
+            if not reach(floating, holder.access.port, REACH_S):
                 yield floating
+            elif not reach(floating, holder.port, QUICK_S):  # the first try may have waited for ARP
+                behind_firewall.add(link)
