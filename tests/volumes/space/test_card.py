@@ -58,7 +58,8 @@ def test_data_in_the_page_cache_is_not_taken_for_free_space(tmp_path, last):
     with card.file.open("wb") as file:
         file.writelines([NOISE] * 1_000)
     card.start_watch(quiet_s=0)
-    wait_for(lambda: card.files.space(card.volume).used_bytes > 1_000 * MB)
+    # If another program's sync has written most of it, the watch sees no surplus and leaves the rest to the next commit.
+    wait_for(lambda: card.files.space(card.volume).used_bytes > 1_000 * MB, most_s=150)
     assert fill(card.folder) > 750 * MB
     assert card.lines == []
 
