@@ -209,7 +209,7 @@ def the_newest_copy_dies(owner):
     world.cut("pi3")
     world.plug("pi1")
     world.wait_for_ssh("pi1")
-    owner.until_status_names("recover")
+    owner.until_status_names("services accept diary")
     said = owner.types("recover")
     assert re.search(rf"diary: .*\bpi1\b.*\n.*{BACKUP_ID}", said), "the plan names the older copy, and the unused backup"
     owner.until_served(diary="april", album="photos")
