@@ -175,9 +175,10 @@ def _list_partial_folders(inventory: Inventory, folder: Path, archived_files: It
     From a new computer, `up` would put that part in the place of the app's folder.
     """
     archived = {file.parent.resolve() / file.name for file in archived_files}
+    parents = {parent for file in archived for parent in file.parents}
     for source in sorted({seed.source for service in inventory.services for seed in service.seeds}):
         top = (folder / source).resolve()
-        if any(top in file.parents for file in archived) and has_other_files(top, archived):
+        if top in parents and has_other_files(top, archived):
             yield _name_entry(folder / source, folder)
 
 
