@@ -9,7 +9,7 @@ from picluster.core.model.services import ServiceState
 from picluster.core.model.volume_notes import format_kill_note, kill_note_name
 from picluster.services.daemon.daemon import Executor
 from picluster.services.rules.pauses import KillCause
-from tests.services.daemon.test_daemon import NAMES, WITH_DATA, Board, S, restarted
+from tests.services.daemon.board import NAMES, WITH_DATA, Board, S, restarted
 
 APP = replace(WITH_DATA, may_pause=True, restart="always")
 

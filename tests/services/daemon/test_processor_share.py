@@ -9,7 +9,7 @@ from picluster.core.model.services import ServiceState
 from picluster.services.daemon.daemon import Executor
 from picluster.services.rules.lifecycle import KILL_NS
 from picluster.services.rules.start_queue import StartQueue
-from tests.services.daemon.test_daemon import Board, S
+from tests.services.daemon.board import Board, S
 
 MS = S // 1_000
 CONTAINERS = tuple(Task(f"app{number}", f"app{number}.service", restart="always") for number in range(60))

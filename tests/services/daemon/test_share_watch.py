@@ -12,7 +12,7 @@ from picluster.core.model.services import ServiceState
 from picluster.services.daemon.daemon import Executor
 from picluster.services.system.shares import Shares, list_shares_in_check
 from tests.patience import until
-from tests.services.daemon.test_daemon import HOME, Board, S
+from tests.services.daemon.board import HOME, Board, S
 from tests.support.step_script import StepScript
 
 TASK, UNIT = replace(HOME, shares=("/nas",)), "nas.mount"
