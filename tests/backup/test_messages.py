@@ -1,16 +1,22 @@
 """What the backup commands print on the controller beside their results."""
 
+from contextlib import contextmanager
+from types import SimpleNamespace
+
 import pytest
 
-from picluster.backup.commands import backup
+from picluster.backup.commands import backup, over_ssh
 from picluster.backup.commands.over_ssh import NodeOutputPrinter
 from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.versions import Version, VolumeContent
 from picluster.errors import BackupError
 from picluster.inventory import load
 from picluster.provision import versions
+from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import Progress, ProgressKind
+from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.remote.node import Node
+from tests.controller.shells import Answering
 
 INVENTORY = '[cluster]\nname = "home"\n[nodes.pi1]\n[addresses.web]\naddress = "192.0.2.50"\n'
 
@@ -33,6 +39,27 @@ def test_a_refusal_in_the_last_line_is_left_to_the_error(capsys, lines, shown_co
     for line in lines:
         printer.handle_progress(Progress("pi1", ProgressKind.OUTPUT, line))
     assert capsys.readouterr().err.splitlines() == [f"pi1: {line}" for line in lines[:shown_count]]
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"), [("picluster backup: the repository is missing", ["! the repository is missing"]), ("Killed", [])]
+)
+def test_a_listing_after_a_new_card_warns_once_for_all_nodes(tmp_path, capsys, monkeypatch, line, shown):
+    notes = '[services.notes]\nunit = "notes.service"\naddress = "web"\nvolumes = ["notes"]\n'
+    notes += '[volumes.notes]\npath = "/srv/notes"\nnodes = ["pi1", "pi2", "pi3"]\nkeep = "10 s"\n'
+    others = '[nodes.pi2]\n[nodes.pi3]\n[backup]\nto = "pi3"\n'
+    inventory = load(INVENTORY + notes + others, "home.toml")
+    shell = Answering(program=lambda _command, _root: (2, [line]))
+
+    @contextmanager
+    def open_session(_path, _inventory, watcher):
+        with NodePool(lambda _node: shell, Prompts(watcher)) as pool:
+            yield SimpleNamespace(pool=pool, inventory=inventory)
+
+    monkeypatch.setattr(over_ssh, "open_session", open_session)
+    over_ssh.relist_backups(tmp_path, inventory, inventory.node_names)
+    assert len(shell.commands) == 3
+    assert capsys.readouterr().err.splitlines() == shown
 
 
 def test_a_backup_of_a_later_version_is_refused_with_the_command_that_restores_it(tmp_path):

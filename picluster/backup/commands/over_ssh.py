@@ -17,7 +17,7 @@ from picluster.errors import BackupError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session, open_session
-from picluster.provision.nodes.calls import send_each
+from picluster.provision.nodes.calls import send_each, send_quietly
 from picluster.provision.nodes.progress import Progress, ProgressKind
 
 Value = TypeVar("Value")
@@ -25,6 +25,7 @@ Listings = Mapping[str, BackupListing]
 """The backup listing of each node, by the node's name."""
 REFUSAL_PREFIX = re.compile(r"^picluster (restore|rehearse): ")
 """How these commands begin an error message on a node."""
+BACKUP_PREFIX = "picluster backup: "
 
 
 class NodeOutputPrinter(QuietWatcher):
@@ -120,14 +121,17 @@ def open_data_nodes(
 
 
 def relist_backups(path: Path, inventory: Inventory, names: Sequence[str]) -> None:
-    """Have the named nodes list the repository, which corrects their records of backups. Failures are ignored.
+    """Have the named nodes list the repository, which corrects their records of backups.
 
     A node with a new card knows of no backup, and the others may know of some that are gone. Nothing happens if the
-    repository is on a node that is not named.
+    repository is on a node that is not named. A fault of the repository is printed once; other failures are ignored.
     """
     with suppress(BackupError), open_data_nodes(path, inventory) as data_nodes:  # if there are none
         if inventory.backup and inventory.backup.node in ("", *names) and data_nodes.select_nodes(names):
-            data_nodes.ask(ListBackups(), data_nodes.select_nodes(names))
+            outcomes = send_quietly(data_nodes.pool, data_nodes.select_nodes(names), ListBackups()).values()
+            for failure in dict.fromkeys(str(outcome.failure) for outcome in outcomes if not outcome.ok):
+                if failure.startswith(BACKUP_PREFIX):
+                    show_message(f"! {failure.removeprefix(BACKUP_PREFIX)}")
 
 
 def find_data_nodes(inventory: Inventory, services: Sequence[str]) -> list[Node]:
