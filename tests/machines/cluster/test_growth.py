@@ -47,10 +47,12 @@ FIRST = ("pi1", "pi2", "pi3")
 
 
 @pytest.fixture
-def _ufw():
+def _packages():
+    """ufw for the Pis, and the default system's busybox for the apps."""
     if not refused(memory=False):
         with outside():
             ensure_root_system(print, WITH_UFW)
+            ensure_root_system(print)
 
 
 class Story:
@@ -198,7 +200,7 @@ def list_steps(story):
 
 @pytest.mark.rare
 @pytest.mark.alone
-@pytest.mark.usefixtures("_ufw")
+@pytest.mark.usefixtures("_packages")
 @fresh(SIZE, powered=False, hardware=Hardware(debian=12), most_s=4_000.0)
 def test_the_tutorials_cluster_grows_and_shrinks(stage):
     images = Images()
