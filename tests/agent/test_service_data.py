@@ -15,7 +15,7 @@ from picluster.backup.system.node_files import Records
 from picluster.backup.versions import Record
 from picluster.backup.worker import report_backups
 from picluster.core.model.messages import DataReport, DataReports, Services
-from picluster.core.model.services import Rehearsal, RehearsalOutcome, RunMode, ServiceReport, ServiceState
+from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceReport, ServiceState
 from picluster.core.model.snapshot import BackupState
 from picluster.core.model.vitals import CompanionStatus, PartFailure
 from picluster.failover.wire.fragments import split_into_fragments
@@ -42,26 +42,10 @@ def backup(age_s=None, failure_age_s=None):
         ({"pi1": backup(60, 500), "pi2": backup()}, BackupState.FAILED),
         ({"pi1": backup(60), "pi2": backup(900, 500)}, BackupState.FRESH),
         ({"pi1": backup(600), "pi2": backup(900, 500)}, BackupState.FAILED),
-        ({"pi1": backup(900, 500), "pi2": backup(600)}, BackupState.FAILED),
-        ({"pi1": backup(60, 500), "pi2": backup(60)}, BackupState.FAILED),
     ],
 )
 def test_the_backups_of_all_nodes_count(reports, state):
     assert build_data_view(INVENTORY, HOME, reports, ["pi1"]).backup is state
-
-
-@pytest.mark.parametrize("own_age_s", [None, 900])
-@pytest.mark.parametrize(
-    ("run", "runs_on", "state"),
-    [
-        (RunMode.ONCE, ["pi1"], BackupState.FRESH),
-        (RunMode.ONCE, ["pi2"], BackupState.FRESH),
-        (RunMode.EVERYWHERE, ["pi1", "pi2"], BackupState.FAILED),
-    ],
-)
-def test_a_later_backup_of_the_same_data_ends_a_failure_wherever_the_service_runs(own_age_s, run, runs_on, state):
-    reports = {"pi1": backup(own_age_s, 500), "pi2": backup(60)}
-    assert build_data_view(INVENTORY, replace(HOME, run=run), reports, runs_on).backup is state
 
 
 def test_only_the_node_that_runs_the_service_knows_its_volume():

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.messages import DataReport
-from picluster.core.model.services import RunMode, Service
+from picluster.core.model.services import Service
 from picluster.core.model.snapshot import BackupState, DataView
 
 
@@ -54,17 +54,13 @@ def _judge_backup_state(
 ) -> BackupState:
     """Return whether the service's backup is off, failed, fresh, old, unknown or never made. `age_s` is that of the newest.
 
-    `reports` has each node's report on the service. A failure counts if no backup is newer. On a node in `runs_on`, it also
-    counts if the node has data of its own, or if it outlasts the node's own backup, as one in a second repository does.
+    `reports` has each node's report on the service. A failure counts if no backup is newer, or if its node is in `runs_on`,
+    where the service runs now.
     """
     if inventory.backup is None or service.name in inventory.backup.without:
         return BackupState.OFF
     for node, report in reports.items():
-        if report.failure_age_s is None:
-            continue
-        has_outlasted = report.backup_age_s is not None and report.backup_age_s <= report.failure_age_s
-        is_lasting = node in runs_on and (service.run is not RunMode.ONCE or has_outlasted)
-        if is_lasting or age_s is None or report.failure_age_s < age_s:
+        if report.failure_age_s is not None and (node in runs_on or age_s is None or report.failure_age_s < age_s):
             return BackupState.FAILED
     if age_s is not None and age_s <= LATE_S:
         return BackupState.FRESH
