@@ -21,6 +21,7 @@ from picluster.backup.versions import (
     CLOCK_TOLERANCE_S,
     INCOMPLETE,
     NUMBER_PREFIX,
+    REPOSITORY_MISSING,
     PlaceRecord,
     Version,
     VolumeContent,
@@ -393,7 +394,7 @@ class BackupJob:
             if self.place not in places and (places or not dependencies.has_backups()):
                 return {}
             fix = "Put it back, or create an empty one with picluster backup --new-repository"
-            raise BackupError(f"the repository at {self.place} is missing, along with all its versions. {fix}") from error
+            raise BackupError(f"the repository at {self.place} {REPOSITORY_MISSING}. {fix}") from error
         if self.place not in places:
             dependencies.write_place(self.place, PlaceRecord())
         snapshots_by_key: dict[tuple[str, str], list[Message]] = {}

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol, TypeVar
 
-from picluster.backup.versions import ALSO_SUFFIX, Record, Version
+from picluster.backup.versions import ALSO_SUFFIX, REPOSITORY_MISSING, Record, Version
 from picluster.errors import BackupError, NoRepositoryError
 
 VersionsByName = TypeVar("VersionsByName", bound=Mapping[str, tuple[Version, ...]])
@@ -28,7 +28,7 @@ def list_and_correct_records(list_versions: Callable[[], VersionsByName], record
     """Return what `list_versions` gives (versions by service, the oldest first), and correct the node's records by it.
 
     A record without a backup gets the newest undamaged version. If the repository has vanished, each record of a backup
-    there gets that failure. Raises BackupError.
+    there gets that failure, until a repository is there again. Raises BackupError.
     """
     stored_records = records.read_all()
     try:
@@ -38,6 +38,10 @@ def list_and_correct_records(list_versions: Callable[[], VersionsByName], record
             if record.backed_up_s and not name.endswith(ALSO_SUFFIX):
                 _try_to_write(records, name, replace(record, failed_s=now_s, failure=str(error)))
         raise
+    for name, record in stored_records.items():
+        if REPOSITORY_MISSING in record.failure and not name.endswith(ALSO_SUFFIX):
+            stored_records[name] = replace(record, backed_up_s=0.0, failed_s=0.0, failure="", doubts=())
+            _try_to_write(records, name, stored_records[name])
     for name, versions in versions_by_name.items():
         record = stored_records.get(name, Record())
         undamaged_versions = [version for version in versions if not version.damaged]

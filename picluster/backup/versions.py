@@ -122,6 +122,8 @@ class Record:
 
 ALSO_SUFFIX = "+also"
 """The suffix after a service's name in the key of its record for the second repository."""
+REPOSITORY_MISSING = "is missing, along with all its versions"
+"""The part of a stored failure that says that the repository had vanished."""
 BEFORE_RESTORE = "before-restore"
 INCOMPLETE = "picluster:incomplete"
 DAMAGED = "picluster:damaged"

@@ -132,6 +132,8 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
         if new_repository:
             try:
                 node.job.begin_repository()
+                if node is places[0] and not also:
+                    list_and_correct_records(node.list_versions_by_name, node.records, time.time())
             except BackupError as error:
                 print_notice(str(error))
         for service in node.list_local_services(service_names):
