@@ -2,6 +2,7 @@
 
 import errno
 import os
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -58,8 +59,9 @@ def test_data_in_the_page_cache_is_not_taken_for_free_space(tmp_path, last):
     with card.file.open("wb") as file:
         file.writelines([NOISE] * 1_000)
     card.start_watch(quiet_s=0)
-    # If another program's sync has written most of it, the watch sees no surplus and leaves the rest to the next commit.
-    wait_for(lambda: card.files.space(card.volume).used_bytes > 1_000 * MB, most_s=150)
+    time.sleep(3)  # the watch syncs only if it sees a surplus, and the kernel may keep the rest in memory for minutes
+    card.commit()
+    assert card.files.space(card.volume).used_bytes > 1_000 * MB
     assert fill(card.folder) > 750 * MB
     assert card.lines == []
 
