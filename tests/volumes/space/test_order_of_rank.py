@@ -153,7 +153,7 @@ def test_a_copy_that_outgrows_its_card_leaves_the_app_there_its_room(tmp_path, l
 @pytest.mark.parametrize("copies", [1, 2])
 def test_an_outdated_copy_gives_way_to_a_whole_one_only_if_it_is_not_the_last(tmp_path, last, copies):
     house = House(tmp_path, last, SEED + copies, copies)
-    house.add_photos(house.chance.randrange(380, 450))
+    house.add_photos(house.chance.randrange(600, 650))  # more than the room that the volume may have reserved beside them
     house.play_rounds(1)
     assert "pi2" in house.photos.sender.writer.current
     write_noise(house.notes.folder / "history.db", 1)
