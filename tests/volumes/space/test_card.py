@@ -2,7 +2,6 @@
 
 import errno
 import os
-import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -12,7 +11,8 @@ import pytest
 from picluster.core.system.programs import device_of
 from picluster.errors import VolumeError
 from picluster.volumes.space.system.extra_space import add_extra_space
-from picluster.volumes.space.system.image import apply_size
+from picluster.volumes.space.system.image import Image, apply_size
+from picluster.volumes.space.system.watch import SpaceWatch
 from tests.volumes.space.cards import MB, NOISE, Card, Pair, free_bytes, run, wait_for, write_noise
 from tests.volumes.system import test_btrfs
 
@@ -54,15 +54,22 @@ def test_a_volume_grows_up_to_the_reserve_and_gives_deleted_space_back(tmp_path,
     card.check_sound()
 
 
-def test_data_in_the_page_cache_is_not_taken_for_free_space(tmp_path, last):
+def test_data_in_the_page_cache_is_not_taken_for_free_space(tmp_path, last, monkeypatch):
     card = Card(tmp_path, last, "3G").open(1)
     with card.file.open("wb") as file:
-        file.writelines([NOISE] * 1_000)
-    card.start_watch(quiet_s=0)
-    time.sleep(3)  # the watch syncs only if it sees a surplus, and the kernel may keep the rest in memory for minutes
-    card.commit()
-    assert card.files.space(card.volume).used_bytes > 1_000 * MB
-    assert fill(card.folder) > 750 * MB
+        file.writelines([NOISE] * 600)  # much more would make btrfs write it out by itself
+    used_at_steps, shrink = [], Image.shrink_one_step
+    monkeypatch.setattr(
+        Image, "shrink_one_step", lambda image: used_at_steps.append(image.measure().used_bytes) or shrink(image)
+    )
+    watch = SpaceWatch(card.place, [card.volume], card.lines.append, quiet_s=0)
+    last.callback(watch.end)
+    for _ in range(5):
+        watch.sample()
+        watch._watched["diary"].worker.join()
+    assert [used for used in used_at_steps if used < 600 * MB] == []
+    watch.start()
+    assert fill(card.folder) > 1_170 * MB
     assert card.lines == []
 
 
