@@ -80,6 +80,9 @@ class Setting(Stack):
     """More lines for the inventory."""
     nodes: Mapping[str, str] = field(default_factory=dict)
     """What stands in a node's section."""
+    busy: bool = False
+    """Whether its agents work for as long as `PAUSE_MS` at a time. They then get no real-time priority, with which they
+    would keep the agents of other stacks from running, and no pause would be measured. Such a stack needs long leases."""
 
     def __post_init__(self) -> None:
         """Scenarios may be smaller than the demo."""
@@ -127,6 +130,8 @@ class SceneWorld(NamespaceWorld):
     def prioritise_agents(self) -> None:
         """Give them real-time priority, as on a board; only root may. An agent that is still loading its modules is left for
         a later call, since it would keep the agents of other stacks from running."""
+        if isinstance(self.stack, Setting) and self.stack.busy:
+            return
         for pid in {self._powered[name][-1].pid for name in self.running} - self._prioritised:
             if not _has_socket(pid):
                 continue

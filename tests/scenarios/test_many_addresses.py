@@ -20,7 +20,7 @@ SECTIONS = "".join(
 RELOAD = "flush ruleset; table ip p { chain out { type nat hook output priority -100; tcp dport 1 dnat to 127.0.0.2; }; }"
 
 
-@scenario(Setting(3, more=SECTIONS))
+@scenario(Setting(3, more=SECTIONS, busy=True))
 def test_a_hundred_addresses_outlast_a_reloaded_firewall_and_a_power_cut(stage: Stage) -> None:
     def holds_all(name: str) -> bool:
         with Links(stage.world.machine(name)) as links:
