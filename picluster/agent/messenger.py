@@ -31,6 +31,7 @@ from picluster.core.model.messages import (
     Grant,
     Hearing,
     Heartbeat,
+    HeldAddresses,
     Ignored,
     Message,
     Probe,
@@ -44,6 +45,7 @@ from picluster.failover.membership.peer_link import PeerLink, silent_after_ns
 from picluster.failover.wire import LONGEST_NOTE, Codec, Keyring, WireFault
 from picluster.failover.wire.body import MOST_BUNDLED
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
+from picluster.failover.wire.heartbeat import is_crowded
 from picluster.failover.wire.releases import find_wire_support
 
 OBSERVER_HINTS = 3
@@ -160,12 +162,18 @@ class Messenger:
         it."""
         common_hearings = self._choose_hearings(now_ns)
         covered_nodes = {hearing.node for hearing in common_hearings}
+        has_too_many = is_crowded(replace(heartbeat, hearings=common_hearings))
+        held_fragments = split_into_fragments(HeldAddresses(heartbeat.uptime_us, heartbeat.holds)) if has_too_many else []
         for link in (self.links[peer] for peer in peers if peer in self.links):
             peer_hearing = None if link.peer in covered_nodes else link.make_hearing(now_ns)
             hearings = common_hearings if peer_hearing is None else (peer_hearing, *common_hearings)
             message = replace(heartbeat, challenge=link.challenge, hearings=hearings)
             if message.reasons and not _reads_reasons(now_ns, link):
                 message = replace(message, reasons=(), note=format_node_note(message.reasons, LONGEST_NOTE))
+            if held_fragments and link.version and find_wire_support(link.version).holds_apart:
+                message = replace(message, holds=(), are_holds_apart=True)
+                for fragment in held_fragments:
+                    self.send(now_ns, link.peer, fragment)
             self.send(now_ns, link.peer, message)
 
     def send_services(self, now_ns: int, services: Services) -> None:
@@ -234,7 +242,9 @@ class Messenger:
         except WireError as error:
             self.counters[error.kind] += 1
             return
-        if isinstance(report, Services):
+        if isinstance(report, HeldAddresses):
+            link.held_addresses = report
+        elif isinstance(report, Services):
             self.has_news = self.has_news or report.unable != link.reported_unable
             link.services = report
         elif report is not None:

@@ -21,8 +21,8 @@ def settle(monkeypatch, count):
 
 
 def count_datagrams(cluster, monkeypatch):
-    counts, draw = Counter(), cluster._network.draw_delays_ns
-    monkeypatch.setattr(cluster._network, "draw_delays_ns", lambda *ends: counts.update([ends]) or draw(*ends))
+    counts, draw = Counter(), cluster.network.draw_delays_ns
+    monkeypatch.setattr(cluster.network, "draw_delays_ns", lambda *ends: counts.update([ends]) or draw(*ends))
     cluster.go_on(S)
     return counts
 

@@ -3,6 +3,7 @@
 import errno
 import socket
 import subprocess
+from contextlib import closing
 
 import pytest
 
@@ -18,6 +19,10 @@ SECTIONS = "".join(
     for number, address in enumerate(sorted(ADDRESSES))
 )
 RELOAD = "flush ruleset; table ip p { chain out { type nat hook output priority -100; tcp dport 1 dnat to 127.0.0.2; }; }"
+
+
+def list_moves(snapshot):
+    return [(one.last_move and one.last_move.previous, one.holder) for one in snapshot.addresses if one.name != "web"]
 
 
 @scenario(Setting(3, more=SECTIONS, busy=True))
@@ -48,5 +53,7 @@ def test_a_hundred_addresses_outlast_a_reloaded_firewall_and_a_power_cut(stage: 
     stage.until(lambda: holds_all("pi1") and is_answered_by_all(), "pi1 still holds all addresses")
     stage.world.cut("pi1")
     stage.until(lambda: holds_all("pi2") and is_answered_by_all(), "pi2 takes all addresses")
+    with closing(stage.world.observe()) as dashboard:
+        stage.until(lambda: list_moves(dashboard.latest()) == [("pi1", "pi2")] * 100, "the dashboard shows each move")
     stage.world.plug("pi1")
     stage.until(lambda: holds_all("pi1") and is_answered_by_all(), "all addresses return")

@@ -157,6 +157,8 @@ class Heartbeat(HasReasons):
     """A user has asked this node to identify its board."""
     reasons: tuple[Reason, ...] = ()
     """Why it is unfit or degraded, and which holders it does not find by broadcasts."""
+    are_holds_apart: bool = False
+    """Whether `holds` did not fit, and went ahead as `HeldAddresses`. The receiver's link puts them back."""
 
     @property
     def unable(self) -> frozenset[str]:
@@ -168,6 +170,14 @@ class Heartbeat(HasReasons):
     def lossy(self) -> bool:
         """Whether the sender's own link loses packets."""
         return self.find_reason(Code.LINK_LOSSY) is not None
+
+
+@frozen_dataclass
+class HeldAddresses:
+    """The `holds` of the heartbeat that has this uptime."""
+
+    uptime_us: int = 0
+    holds: tuple[Held, ...] = ()
 
 
 @frozen_dataclass
@@ -250,7 +260,7 @@ class DataReports:
 
 @frozen_dataclass
 class Fragment:
-    """A piece of `Services` or `DataReports` (`picluster.failover.wire.fragments`)."""
+    """A piece of a `Report` (`picluster.failover.wire.fragments`)."""
 
     number: int
     count: int
@@ -317,9 +327,9 @@ LeaseMessage = Claim | Grant | Refusal | Offer | Release
 """The messages that decide about the lease of an address."""
 FencingMessage = Unheard | Dead
 """The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
-Message = (
-    Heartbeat | Services | DataReports | Fragment | Connected | Probe | Bundle | Ignored | LeaseMessage | FencingMessage
-)
+Report = Services | DataReports | HeldAddresses
+"""The messages that travel in fragments."""
+Message = Heartbeat | Report | Fragment | Connected | Probe | Bundle | Ignored | LeaseMessage | FencingMessage
 
 
 @frozen_dataclass

@@ -34,9 +34,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from random import Random
 
+from picluster.core.frozen import replace
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.membership import PeerView
-from picluster.core.model.messages import DataReports, Envelope, Hearing, Heartbeat, Probe, Services
+from picluster.core.model.messages import DataReports, Envelope, Hearing, Heartbeat, HeldAddresses, Probe, Services
 from picluster.failover.membership.path_choice import Networks, PathChoice
 from picluster.failover.membership.replay_window import ReplayWindow
 
@@ -68,6 +69,8 @@ class PeerLink:
         self.heartbeat: Heartbeat | None = None
         """The newest accepted heartbeat."""
         self.heartbeat_ns = 0
+        self.held_addresses: HeldAddresses | None = None
+        """The latest that the peer has sent apart from a heartbeat."""
         self.services = Services()
         """The peer's latest report on its services."""
         self.data = DataReports()
@@ -96,6 +99,8 @@ class PeerLink:
         """The number that a new incarnation of the peer must echo to be accepted."""
         self.echo = 0
         """The peer's own challenge, from its latest heartbeat."""
+        self.version = ""
+        """The version in that heartbeat. So it is known for all datagrams that the peer can accept."""
         self._earlier_incarnations: list[int] = []
         self._is_window_suspect = False
         """Whether only apparent replays arrive from a silent peer. One that echoes the present challenge is not a
@@ -181,6 +186,7 @@ class PeerLink:
             if isinstance(envelope.message, Heartbeat) and not self.is_heard(now_ns):
                 self._unverified_source = None if source.host in self._floating_hosts else source
                 self.echo = envelope.message.challenge
+                self.version = envelope.message.version
             return "not-believed"
         if self.heard_ns is not None and now_ns - self.heard_ns > self.silent_ns:
             self.well_since_ns = now_ns
@@ -189,7 +195,10 @@ class PeerLink:
         if not self._paths.has_just_left(now_ns, source):
             self.endpoint = None if source.host in self._floating_hosts else source
         if isinstance(envelope.message, Heartbeat):
-            self._record_heartbeat(now_ns, envelope.message)
+            self.echo = envelope.message.challenge
+            self.version = envelope.message.version
+            if heartbeat := self._add_holds(envelope.message):
+                self._record_heartbeat(now_ns, heartbeat)
         return ""
 
     def update_link_quality(self, now_ns: int, hearing: Hearing) -> None:
@@ -237,12 +246,26 @@ class PeerLink:
         self.loss_to_percent = None
         self.well_since_ns = now_ns
         self.heartbeat = None
+        self.held_addresses = None
         self.services = Services()
         self.data = DataReports()
 
+    def _add_holds(self, heartbeat: Heartbeat) -> Heartbeat | None:
+        """Return the heartbeat with the addresses that were sent apart. If those were lost, recent ones stand in. Without
+        any, the result is None."""
+        if not heartbeat.are_holds_apart:
+            self.held_addresses = None
+            return heartbeat
+        known = self.held_addresses
+        if known is None or (age_us := heartbeat.uptime_us - known.uptime_us) * 1_000 > self.silent_ns:
+            return None
+        holds = known.holds
+        if age_us:
+            holds = tuple(replace(held, held_for_us=held.held_for_us + age_us) for held in holds)
+        return replace(heartbeat, holds=holds, are_holds_apart=False)
+
     def _record_heartbeat(self, now_ns: int, heartbeat: Heartbeat) -> None:
-        """Store the peer's heartbeat, and update the jitter, the challenge to echo, and the time since which the peer has
-        been well."""
+        """Store the peer's heartbeat, and update the jitter, and the time since which the peer has been well."""
         previous = self.heartbeat
         was_well = previous is not None and previous.fit and not previous.standby and not previous.leaving
         if not was_well or not heartbeat.fit or heartbeat.standby or (previous and previous.unable != heartbeat.unable):
@@ -253,7 +276,6 @@ class PeerLink:
             self.jitter_ns += round(JITTER_WEIGHT * (deviation_ns - self.jitter_ns))
         self.heartbeat = heartbeat
         self.heartbeat_ns = now_ns
-        self.echo = heartbeat.challenge
 
     def _draw_challenge(self) -> int:
         return self._chance.getrandbits(64) or 1

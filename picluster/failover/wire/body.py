@@ -18,12 +18,14 @@ from picluster.core.model.messages import (
     Fragment,
     Grant,
     Heartbeat,
+    HeldAddresses,
     Ignored,
     Message,
     Offer,
     Probe,
     Refusal,
     Release,
+    Report,
     Services,
     Unheard,
 )
@@ -139,12 +141,10 @@ def _write_grant(grant: Grant) -> tuple[int, bytes]:
     return _KIND_GRANT, _GRANT.pack(grant.number, grant.ask) + address
 
 
-def _write_report_or_fencing(
-    message: Services | DataReports | Fragment | Connected | Probe | Unheard | Dead | Ignored,
-) -> tuple[int, bytes]:
+def _write_report_or_fencing(message: Report | Fragment | Connected | Probe | Unheard | Dead | Ignored) -> tuple[int, bytes]:
     """Encode a message that is neither a heartbeat nor about a lease, and return the code of its kind and its bytes."""
     match message:
-        case Services() | DataReports():
+        case Services() | DataReports() | HeldAddresses():
             raise ValueError("a report has to be split into fragments")
         case Ignored():
             return _KIND_IGNORED, message.data

@@ -1,4 +1,4 @@
-"""Reports on services and their data, of any length: compressed JSON, in as many datagrams as it takes."""
+"""Reports on services, their data and held addresses, of any length: compressed JSON, in as many datagrams as it takes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import struct
 import zlib
 from typing import Any, cast
 
-from picluster.core.model.messages import DataReports, Envelope, Fragment, Services
+from picluster.core.model.messages import DataReports, Envelope, Fragment, HeldAddresses, Report, Services
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.failover.wire.fields import make_malformed_error
 
@@ -18,12 +18,12 @@ LONGEST_REPORT = 1 << 20
 LONGEST_VALUE = 300
 REORDER_WINDOW = 64
 """A fragment that is this many sequence numbers behind, or more, comes from a sender that counts anew."""
-KINDS: dict[str, type[Services | DataReports]] = {"services": Services, "data": DataReports}
+KINDS: dict[str, type[Report]] = {"services": Services, "data": DataReports, "held": HeldAddresses}
 _HEAD = struct.Struct("!BBH")
 _UNPRINTABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
-def split_into_fragments(message: Services | DataReports) -> list[Fragment]:
+def split_into_fragments(message: Report) -> list[Fragment]:
     """Encode a report as compressed JSON, and split that into fragments that each fit into a datagram. Reports on services
     are sent without `note` and `passed_s`, and with the values of their reasons shortened and made printable."""
     fields = cast("dict[str, Any]", to_plain(message))
@@ -31,7 +31,7 @@ def split_into_fragments(message: Services | DataReports) -> list[Fragment]:
         del report["note"], report["passed_s"]
         for reason in report["reasons"]:  # they may quote any error, and are printed on terminals
             reason["values"] = [_UNPRINTABLE.sub(" ", value[:LONGEST_VALUE]) for value in reason["values"]]
-    kind = "services" if isinstance(message, Services) else "data"
+    kind = next(name for name, report_type in KINDS.items() if isinstance(message, report_type))
     # The default settings take 256 kB for each call.
     compressor = zlib.compressobj(wbits=12, memLevel=4)
     compressed = compressor.compress(json.dumps([kind, fields], separators=(",", ":")).encode()) + compressor.flush()
@@ -62,7 +62,7 @@ class Reassembly:
         self._first_sequence = 0
         self._pieces: dict[int, bytes] = {}
 
-    def add(self, envelope: Envelope, fragment: Fragment) -> Services | DataReports | None:
+    def add(self, envelope: Envelope, fragment: Fragment) -> Report | None:
         """Store a fragment, and return the report if it is complete now; otherwise None. A late fragment of a slightly older
         report is ignored; one of any other report discards the stored fragments. Raises WireError if the report cannot be
         read. The fragments of a complete report are cleared in either case."""

@@ -2,9 +2,8 @@
 
 If a heartbeat would be too long, hearings are left out first: about 50 fit with short names, 20 with the longest. A hash of
 the sequence number selects them, so that no regular step between the numbers of two heartbeats can omit the same hearing for
-ever. Only if the addresses alone are too many, vitals, reasons and previous holders are left out, and then addresses,
-selected in the same way. With names of 32 bytes this takes more than 18 addresses held by one node; with names of 12 it
-takes more than 30.
+ever. Held addresses that would displace anything are sent apart (`is_crowded`), except to an agent of 0.9.0. If they alone
+are too many there, vitals, reasons and previous holders are left out, and then addresses, selected in the same way.
 """
 
 from __future__ import annotations
@@ -28,6 +27,7 @@ from picluster.failover.wire.fields import (
     write_note,
     write_optional_name,
 )
+from picluster.failover.wire.seal import LONGEST_BODY
 from picluster.failover.wire.vitals import read_vitals, write_vitals
 
 _HEARTBEAT = struct.Struct("!BBIQQ")
@@ -40,11 +40,22 @@ _STANDBY = 2
 _LEAVING = 4
 _IDENTIFYING = 8
 _HAS_REASONS = 16
-_ALL_FLAGS = _FIT | _STANDBY | _LEAVING | _IDENTIFYING | _HAS_REASONS
+_HOLDS_APART = 32
+_ALL_FLAGS = _FIT | _STANDBY | _LEAVING | _IDENTIFYING | _HAS_REASONS | _HOLDS_APART
+_SURE_ROOM = LONGEST_BODY - 150
+"""What is left in any envelope, beside a hearing of the receiver: 25 bytes, two names and that hearing take at most 141."""
 MOST_REASONS = 6
 """The limit is a count, so that the length of a text has no effect on which codes are sent."""
 _MOST_U8 = (1 << 8) - 1
 _MOST_U32 = (1 << 32) - 1
+
+
+def is_crowded(heartbeat: Heartbeat) -> bool:
+    """Return whether the heartbeat has held addresses, and a part of it might be left out."""
+    holds = heartbeat.holds
+    if len(holds) * _HELD.size > _SURE_ROOM:
+        return True
+    return bool(holds) and len(write_heartbeat(heartbeat, _MOST_U32, 0)) > _SURE_ROOM
 
 
 def write_heartbeat(heartbeat: Heartbeat, room: int, sequence: int) -> bytes:
@@ -55,6 +66,7 @@ def write_heartbeat(heartbeat: Heartbeat, room: int, sequence: int) -> bytes:
         | _STANDBY * heartbeat.standby
         | _LEAVING * heartbeat.leaving
         | _IDENTIFYING * heartbeat.identifying
+        | _HOLDS_APART * heartbeat.are_holds_apart
     )
     version = write_optional_name(heartbeat.version)
     room -= _HEARTBEAT.size + len(version) + 3  # the three counts
@@ -161,7 +173,7 @@ def read_heartbeat(body: bytes, offset: int) -> tuple[Heartbeat, int]:
     standby = bool(flags & _STANDBY)
     leaving = bool(flags & _LEAVING)
     fields = (ROLES[role], epoch, fit, standby, leaving, uptime_us, version, challenge, note, tuple(holds), tuple(hearings))
-    return Heartbeat(*fields, vitals=vitals, identifying=bool(flags & _IDENTIFYING), reasons=reasons), offset
+    return Heartbeat(*fields, vitals, bool(flags & _IDENTIFYING), reasons, bool(flags & _HOLDS_APART)), offset
 
 
 def _read_reasons(body: bytes, offset: int) -> tuple[tuple[Reason, ...], int]:

@@ -37,7 +37,7 @@ class Kind(enum.Enum):
     """Neither."""
 
 
-def inventory(nodes: int, voters: int) -> Inventory:
+def inventory(nodes: int, voters: int, more: str = "") -> Inventory:
     """The first nodes vote. Each address has four candidates: the first two and the last two nodes."""
     names = [f"pi{number}" for number in range(1, nodes + 1)]
     candidates = list(dict.fromkeys([*names[:2], *names[-2:]]))
@@ -46,7 +46,7 @@ def inventory(nodes: int, voters: int) -> Inventory:
         lines += [f"[addresses.{address}]", f'address = "10.77.0.{201 + number}"', f"candidates = {candidates}"]
     for number, name in enumerate(names):
         lines += [f"[nodes.{name}]", f'address = "10.77.0.{11 + number}"']
-    return load("\n".join(lines).replace("'", '"'), "fleet.toml")
+    return load("\n".join([*lines, more]).replace("'", '"'), "fleet.toml")
 
 
 def held_by(agent: Agent) -> list[str]:
@@ -56,11 +56,11 @@ def held_by(agent: Agent) -> list[str]:
 class Fleet:
     """Switched on within a second; `settle` waits until everybody hears everybody, and every address is held."""
 
-    def __init__(self, nodes: int, voters: int, seed: int = 1) -> None:
-        self.inventory = inventory(nodes, voters)
+    def __init__(self, nodes: int, voters: int, seed: int = 1, more: str = "") -> None:
+        self.inventory = inventory(nodes, voters, more)
         self.timeline = Timeline()
         chance = Random(f"{seed} {nodes} {voters}")
-        self._network = Network(chance, SWITCH)
+        self.network = Network(chance, SWITCH)
         keyring = Keyring.parse(Keyring.fresh())
         self.boards: dict[str, Board] = {}
         self._places: dict[Endpoint, str] = {}
@@ -120,11 +120,11 @@ class Fleet:
         others = len(self.boards) - 1
         return (
             len(agents) == len(self.boards)
-            and sum(len(held_by(agent)) for agent in agents) == len(ADDRESSES)
+            and sum(len(held_by(agent)) for agent in agents) == len(self.inventory.configuration.addresses)
             and all(len(agent.messenger.list_live_peers(agent.ports.clock.now_ns())) == others for agent in agents)
         )
 
     def _carry(self, sender: str, to: Endpoint, data: bytes) -> None:
         receiver = self._places[to]
-        for delay_ns in self._network.draw_delays_ns(sender, receiver):
+        for delay_ns in self.network.draw_delays_ns(sender, receiver):
             self.timeline.call_later(delay_ns, self.boards[receiver].arrived, self._homes[sender], data)
