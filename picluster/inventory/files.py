@@ -13,7 +13,7 @@ from picluster.core.model.inventory import MAX_INVENTORY_BYTES, Inventory
 from picluster.core.model.text_encoding import Document, decode
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
-from picluster.inventory.loader import LoadedInventory, load_for_nodes, load_with_details
+from picluster.inventory.loader import LoadedInventory, forget_loads, load_for_nodes, load_or_reuse
 
 Loaded = TypeVar("Loaded")
 _WARN: ContextVar[Callable[[InventoryError], None] | None] = ContextVar("warn", default=None)
@@ -55,8 +55,10 @@ def read_for_nodes(path: Path) -> tuple[Inventory, bytes]:
 
 
 def read_with_warnings(path: Path) -> LoadedInventory:
-    """Return the inventory, its warnings and its text for nodes, from one reading. Raises InventoryError."""
-    return _load_file(path, load_with_details)
+    """Return the inventory, its warnings and its text for nodes, from one new reading of all its files. Raises
+    InventoryError."""
+    forget_loads()
+    return _load_file(path, load_or_reuse)
 
 
 def read_images_beside(inventory: str) -> dict[str, str]:

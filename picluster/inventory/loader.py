@@ -6,7 +6,9 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import lru_cache
 from typing import Any
 
@@ -36,6 +38,8 @@ FORMAT_LINE = "format = 2\n"
 """The first line of a node's inventory that has `APP_FILES`, or a service with the key `container`."""
 APP_FILES = "app_files"
 """For each app, the path of its Compose file as `compose`, and its `OptionalFiles.present` as `files`."""
+KEPT_TEXTS = 8
+_KEPT: ContextVar[dict[tuple[str, str], LoadedInventory] | None] = ContextVar("kept", default=None)
 
 
 def load(text: str, source: str) -> Inventory:
@@ -44,7 +48,7 @@ def load(text: str, source: str) -> Inventory:
     The Compose files of `[apps]` are read from beside `source`. Raises InventoryError with every mistake of the text, in the
     order of their lines.
     """
-    return load_with_details(text, source).inventory
+    return load_or_reuse(text, source).inventory
 
 
 def load_nodes(text: str, source: str) -> Inventory | None:
@@ -62,14 +66,14 @@ def load_nodes(text: str, source: str) -> Inventory | None:
 def load_for_nodes(text: str, source: str) -> tuple[Inventory, bytes]:
     """Return the inventory, and its text as nodes get it, with its apps expanded. Raises InventoryError like `load`.
     `source` is the inventory's path, which mistakes name and from which apps' files are found."""
-    reading = load_with_details(text, source)
+    reading = load_or_reuse(text, source)
     return reading.inventory, reading.write_for_nodes()
 
 
 def list_inventory_warnings(text: str, source: str) -> list[Mistake]:
     """Return a warning for each accepted setting that has no effect or cannot work. Raises InventoryError like `load`.
     `source` is the inventory's path, which mistakes name and from which apps' files are found."""
-    return load_with_details(text, source).warnings
+    return load_or_reuse(text, source).warnings
 
 
 @frozen_dataclass
@@ -101,6 +105,32 @@ class LoadedInventory:
             fix = "Move long values from their Compose files into mounted files"
             raise InventoryError([Mistake(self._findings.source, None, "", problem, fix)])
         return content
+
+
+@contextmanager
+def reusing_loads() -> Iterator[None]:
+    """Within the block, a recent text is not loaded again, which would convert all Compose files. Only the caller knows that
+    none of them changes: after writing a file that apps depend on, it has to call `forget_loads`."""
+    kept = _KEPT.get()
+    token = _KEPT.set({} if kept is None else kept)
+    try:
+        yield
+    finally:
+        _KEPT.reset(token)
+
+
+def forget_loads() -> None:
+    if kept := _KEPT.get():
+        kept.clear()
+
+
+def load_or_reuse(text: str, source: str) -> LoadedInventory:
+    if (kept := _KEPT.get()) is None:
+        return load_with_details(text, source)
+    kept[text, source] = reading = kept.pop((text, source), None) or load_with_details(text, source)
+    if len(kept) > KEPT_TEXTS:
+        del kept[next(iter(kept))]
+    return reading
 
 
 def load_with_details(text: str, source: str) -> LoadedInventory:

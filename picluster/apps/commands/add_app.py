@@ -20,7 +20,6 @@ from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.docker_tools import has_only_tools
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
-from picluster.apps.repeated_loads import load, reusing_loads
 from picluster.apps.routes.decisions import describe_route_decisions
 from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
 from picluster.core.model.inventory import Inventory
@@ -31,6 +30,7 @@ from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.app_facts import describe_app
 from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
+from picluster.inventory.loader import load, reusing_loads
 from picluster.inventory.survival import can_survive_node_failure, describe_survival, find_app_needs
 from picluster.services.links.calls import list_distant_partners
 from picluster.services.links.machine_ports import describe_localhost

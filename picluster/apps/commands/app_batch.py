@@ -19,7 +19,6 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.mounts.old_folders import OldFolders
-from picluster.apps.repeated_loads import load, reusing_loads
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
@@ -27,6 +26,7 @@ from picluster.core.placement import NodeLoad, estimate_loads, rank_nodes
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.images.known_images import find_known_image
+from picluster.inventory.loader import load, reusing_loads
 from picluster.inventory.toml.writer import write_section
 
 Trait = tuple[str, ...]

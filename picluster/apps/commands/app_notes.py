@@ -12,7 +12,6 @@ from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.compose.ports import PRIVATE_PORT
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.moves.folder_matching import paths_overlap
-from picluster.apps.repeated_loads import list_inventory_warnings
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -20,6 +19,7 @@ from picluster.core.texts.amounts import join_first_few
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.images.known_images import find_known_image
+from picluster.inventory.loader import list_inventory_warnings
 from picluster.services.install.seed_archives import pack_seed_archive
 
 DOCUMENT_SUFFIXES = (".json", ".xml", ".csv")

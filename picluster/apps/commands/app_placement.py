@@ -13,13 +13,13 @@ from picluster.apps.mounts.plan import FolderPlan
 from picluster.apps.recipes.commands.answers import collect_answers
 from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, list_member_names
 from picluster.apps.recipes.recipe import ServiceRecipe
-from picluster.apps.repeated_loads import load
 from picluster.apps.routes.reading import read_routes
 from picluster.core.model.inventory import Inventory
 from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.images.known_images import find_known_image
+from picluster.inventory.loader import load
 from picluster.inventory.survival import is_attached_device
 from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.addresses import explain_unusable_address

@@ -39,7 +39,6 @@ from picluster.apps.mounts.local_projects import locate_local_source
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.mounts.plan import NewApp, plan_folders
 from picluster.apps.recipes.commands.keep_choice import choose_keep
-from picluster.apps.repeated_loads import load
 from picluster.apps.routes.reading import read_routes
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
@@ -48,6 +47,7 @@ from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import format_relative_path
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of, part_name, services_named
+from picluster.inventory.loader import load
 from picluster.inventory.survival import find_app_needs
 from picluster.inventory.toml.writer import write_section
 from picluster.services.links.calls import describe_links, warn_of_open_links

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from picluster.apps.recipes.commands.keep_choice import measure_free_bytes
 from picluster.apps.recipes.question import list_member_names
-from picluster.apps.repeated_loads import load
 from picluster.core.model.inventory import Inventory
+from picluster.inventory.loader import load
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 

@@ -13,11 +13,11 @@ from typing import Any
 
 from picluster.apps.commands.import_services import append_checked_sections
 from picluster.apps.recipes.commands.files import create_secrets_and_files
-from picluster.apps.repeated_loads import load
 from picluster.apps.routes.decisions import RouteDecision, RouteOutcome, close_route
 from picluster.apps.routes.route import Access, AddressTarget, ContainerTarget, Login, Route
 from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory.loader import load
 from picluster.inventory.site_paths import EVERYONE, RESERVED, find_outer_key
 from picluster.inventory.site_users import (
     format_users,

@@ -30,10 +30,10 @@ from dataclasses import asdict, field, replace
 
 from picluster.apps.recipes.answer_forms import FORMS
 from picluster.apps.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
-from picluster.apps.repeated_loads import load
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake, PiclusterError
+from picluster.inventory.loader import load
 from picluster.inventory.value_reader import quote_value, suggest_option
 
 RANDOM_KEY = "random_key"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Container, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -29,6 +29,7 @@ from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.system.files import replace_file
 from picluster.errors import AccessError, ControlError, ProvisionError
 from picluster.inventory.files import read_document, read_for_nodes
+from picluster.inventory.loader import reusing_loads
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, identify_controller, open_session
 from picluster.provision.nodes.calls import send_quietly
@@ -177,14 +178,16 @@ def open_membership_editor(
 
     The editor's steps rewrite the inventory.
     """
-    inventory = read_for_nodes(inventory_path)[0]
-    is_known = inventory.node(newcomer) is not None
-    watched_nodes = inventory.nodes if is_known or not newcomer else (*inventory.nodes, Node(newcomer))
 
     def write_inventory(text: str) -> None:
         replace_file(inventory_path, read_document(inventory_path).encode(text))
 
-    with open_session(inventory_path, inventory, choose_watcher(watched_nodes), gone) as session:
+    with ExitStack() as cleanup:
+        cleanup.enter_context(reusing_loads())
+        inventory = read_for_nodes(inventory_path)[0]
+        is_known = inventory.node(newcomer) is not None
+        watched_nodes = inventory.nodes if is_known or not newcomer else (*inventory.nodes, Node(newcomer))
+        session = cleanup.enter_context(open_session(inventory_path, inventory, choose_watcher(watched_nodes), gone))
         dispatch = ConfigPusher(session.pool, identify_controller(), guard=partial(guard_push, session))
         key = session.secrets.read_cluster_key()
         yield MembershipEditor(

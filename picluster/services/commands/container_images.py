@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from picluster.inventory.loader import forget_loads
 from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.image_choice import ContainerImages, Notes, format_image_notes, parse_image_notes
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
@@ -29,6 +30,7 @@ def open_container_images(inventory: Path, say: Callable[[str], None]) -> Contai
         """Write the pinned digests to their file, unless it has them already."""
         if not path.exists() or parse_image_notes(path.read_text(encoding="utf-8"), str(path)) != new_notes:
             path.write_text(format_image_notes(new_notes), encoding="utf-8")
+            forget_loads()
 
     logins = Logins(locate_secrets(inventory))
     registry = ImageRegistry(layer_directory(), lambda: say("waiting for another download of the same image …"), logins)

@@ -21,7 +21,6 @@ from picluster.apps.links.plan import LinkPlan
 from picluster.apps.mounts.local_projects import include_apps
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
-from picluster.apps.repeated_loads import load, reusing_loads
 from picluster.apps.routes.decisions import RouteOutcome
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
@@ -30,6 +29,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.images.known_images import read_known_images
+from picluster.inventory.loader import load, reusing_loads
 from picluster.services.links.machine_ports import describe_localhost
 
 

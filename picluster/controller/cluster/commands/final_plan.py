@@ -22,7 +22,7 @@ from picluster.controller.plan.up import Survey
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and
-from picluster.inventory.files import read_for_nodes, read_inventory
+from picluster.inventory.files import read_inventory, read_with_warnings
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
 from picluster.provision.nodes.calls import send_quietly
@@ -46,8 +46,8 @@ def find_applied_settings(session: Session, nodes: Collection[Holdings]) -> Inst
     Raises ProvisionError if this machine lacks a file of an app, since the plan would be refused afterwards.
     """
     require_app_files(session.inventory, nodes)
-    inventory, content = read_for_nodes(session.path)
-    return find_installed_services(nodes, content, WAITING_TABLES, inventory)
+    reading = read_with_warnings(session.path)  # the owner may have edited an app while the command waited
+    return find_installed_services(nodes, reading.write_for_nodes(), WAITING_TABLES, reading.inventory)
 
 
 def apply_final_plan(
@@ -65,9 +65,11 @@ def apply_final_plan(
     files, images, and all secrets but those in `own`. With `is_quiet`, a result without news is not printed. A plan
     that `is_step` of a larger one, which the user has agreed to, is printed only if it fails.
     """
-    session = replace(session, inventory=read_inventory(session.path))
+    reading = read_with_warnings(session.path)
+    session = replace(session, inventory=reading.inventory)
     files = InstalledFiles() if with_edits else fetch_deployed_files(session, settings.installed, own=own)
-    up_run = (_StepRun if is_step else UpRun)(session, replace(settings, installed_files=files, may_add_sites=with_edits))
+    settings = replace(settings, installed_files=files, may_add_sites=with_edits)
+    up_run = (_StepRun if is_step else UpRun)(session, settings, reading=reading)
     up_round = up_run.plan_and_apply(settings.limit)
     if up_round.report is None:
         show_message("✗ the Pis do not have all of this change yet. To finish it, run: picluster up")

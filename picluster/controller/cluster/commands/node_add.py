@@ -86,7 +86,7 @@ def add_node(path: Path, options: AddOptions) -> int:
         if gets_vote:
             show_message(f"✓ {name} now votes. The voters are {join_with_and(editor.members.edition.configuration.voters)}")
         code = judge_newcomer(path, name, report) or conclude_set_up(editor, report)
-    warn_of_even_voters(path)
+    warn_of_even_voters(editor.members.edition.inventory)
     if not code:
         show_lines(*describe_uses(editor.members.edition.inventory, name))
     return code

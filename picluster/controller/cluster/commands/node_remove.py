@@ -87,7 +87,7 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
             f"{name} was unreachable, so nothing on it was changed; keep it turned off, or its services will run again"
         )
     is_key_settled = is_reached or offer_key_rotation(path, options, may_ask=is_complete(report))
-    warn_of_even_voters(path)
+    warn_of_even_voters(editor.members.edition.inventory)
     if has_lost_backups:
         show_message(f"! The backups were lost with {name}. To make new ones now: picluster backup --new-repository")
     return 0 if is_complete(report) and is_forgotten and is_key_settled and (is_reached or not reset) else 1

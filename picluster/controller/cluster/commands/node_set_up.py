@@ -11,10 +11,10 @@ from picluster.controller.plan.report import Report
 from picluster.controller.protection.costs import advise_on_voters
 from picluster.core.console.dialogue import show_message
 from picluster.core.console.options import YesOption, flag
+from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file
 from picluster.failover.wire import Keyring
 from picluster.inventory.commands.inventory_option import InventoryWord
-from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.forget_host import remove_known_host_key
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
@@ -61,7 +61,7 @@ def forget_host_key(path: Path, name: str) -> Path:
     return key_path
 
 
-def warn_of_even_voters(path: Path) -> None:
+def warn_of_even_voters(inventory: Inventory) -> None:
     """Print a warning if the inventory has an even number of voters and no tie breaker."""
-    if advice := advise_on_voters(read_for_nodes(path)[0]):
+    if advice := advise_on_voters(inventory):
         show_message(f"! {advice}")
