@@ -1,6 +1,7 @@
 """Leaves out the tests whose program or privilege is missing, and ends the run with one line about them."""
 
 import os
+import platform
 import re
 import shutil
 import socket
@@ -38,6 +39,13 @@ def need_ipv6():
         pytest.skip("this kernel has no IPv6")
     if switch.exists() and switch.read_text().strip() == "1":
         pytest.skip("IPv6 is switched off")
+
+
+def is_linux_at_least(*version):
+    return tuple(map(int, re.findall(r"\d+", platform.release())[:2])) >= version
+
+
+needs_owned_tables = pytest.mark.skipif(not is_linux_at_least(6, 9), reason="before Linux 6.9, any program can flush a gate")
 
 
 def program(name):

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import signal
+import subprocess
 from collections.abc import Callable
 from functools import partial
 
+import pytest
+
+from tests.needs import needs_owned_tables
 from tests.scenarios.stage import Setting, Stage, scenario
 
 TIMES = 5
@@ -232,4 +236,19 @@ def test_the_holder_freezes_after_it_has_read_the_clocks_for_a_renewal(stage: St
     stage.all_well()
     held = stage.awaited_holder()
     stage.play("the holder freezes in a renewal", lambda: stage.world.signal_agent(held, signal.SIGUSR2), moves=True)
+    stage.play("it thaws", lambda: stage.world.thaw(held), moves=False)
+
+
+@needs_owned_tables
+@pytest.mark.needs("nft")
+@scenario()
+def test_the_firewall_is_reloaded_while_the_holders_agent_is_frozen(stage: Stage) -> None:
+    held = stage.awaited_holder()
+
+    def reload_firewall() -> None:
+        stage.world.freeze(held)
+        with stage.world.machine(held).enter():
+            subprocess.run(["nft", "flush ruleset"], check=True)
+
+    stage.play("the holder's agent is frozen, and its ruleset flushed", reload_firewall, moves=True)
     stage.play("it thaws", lambda: stage.world.thaw(held), moves=False)

@@ -10,8 +10,8 @@ that the service sends, from any address:
             socket cgroupv2 level 2 "picluster.slice/picluster-home.slice" meta time != @home drop }
     }
 
-The set has the interval and the timeout that `picluster.failover.system.gate` describes. Packets from a container's own
-network do not pass here; the address's gate drops those.
+`picluster.failover.system.gate` describes the set's interval and timeout, and the table's owner. Packets from a container's
+own network do not pass here; the address's gate drops those.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from picluster.core.system.network.nftables import (
     delete_table,
     encode_batch,
     fill_set,
+    find_owner_flags,
     flush_set,
     load_meta,
     load_socket_cgroup,
@@ -41,6 +42,7 @@ from picluster.core.system.network.nftables import (
     new_rule,
     new_set,
     new_table,
+    replace_table,
 )
 from picluster.errors import KernelError
 from picluster.failover.system.gate import PRIORITY, KnownGeneration, Moment, tick_ns
@@ -105,7 +107,7 @@ class ServiceGate:
 
     def _build_table_messages(self, now: Moment) -> Iterable[bytes]:
         """Yield the netlink messages that create the table anew, with a drop rule and the present lease of each service."""
-        yield from (new_table(NFPROTO_INET, TABLE), delete_table(NFPROTO_INET, TABLE), new_table(NFPROTO_INET, TABLE))
+        yield from replace_table(NFPROTO_INET, TABLE, find_owner_flags(self._netlink))
         yield new_chain(NFPROTO_INET, TABLE, "outgoing", NF_INET_LOCAL_OUT, PRIORITY)
         for set_id, (name, (group_id, level)) in enumerate(self._installed_groups.items(), start=1):
             yield new_set(NFPROTO_INET, TABLE, name, set_id, TIME.size)

@@ -45,12 +45,13 @@ other set. Linux 6.1 to 6.12 replace an interval in steps that a packet can see:
 valid yet, or no longer (net/netfilter/nft_set_rbtree.c). Meanwhile the other set has the previous lease. All of this needs
 Linux 5.4; the kernels of Raspberry Pi OS support it, down to the Pi Zero's.
 
-Another program may flush the ruleset (`nft flush ruleset` is the first line of many firewall files), or only our table. The
-kernel numbers the generations of its ruleset, and a transaction may name the one that it expects. So every renewal names the
-generation after our last transaction, at no cost. If another program has changed anything, the kernel refuses it, and then
-we compare our rules with the original ones. If they differ, they are created again, and all valid leases are opened in the
-same transaction. (Notifications, NFNLGRP_NFTABLES, would arrive sooner; but with a listener the kernel also writes one for
-each of our renewals, which takes 0.007 ms more.)
+Another program may flush the ruleset (`nft flush ruleset` is the first line of many firewall files), or only our table. From
+Linux 6.9, the tables belong to our socket, so they stay. Before it, an address is unguarded until we have restored them.
+
+The kernel numbers the generations of its ruleset, and a transaction may name the one that it expects. So every renewal names
+the generation after our last transaction, at no cost. If another program has changed anything, the kernel refuses it, and
+then we compare our rules with the original ones. If they differ, they are created again, and all valid leases are opened in
+the same transaction.
 """
 
 from __future__ import annotations
@@ -71,16 +72,19 @@ from picluster.core.system.network.nftables import (
     NETLINK_NETFILTER,
     NFPROTO_ARP,
     NFPROTO_INET,
+    TRIAL_TABLE,
     delete_table,
     dump_table_rules,
     encode_batch,
     encode_trial_batch,
     fill_set,
+    find_owner_flags,
     is_rule,
     new_chain,
     new_set,
     new_table,
     read_generation,
+    replace_table,
 )
 from picluster.errors import KernelError
 from picluster.failover.system.gate_rules import (
@@ -97,7 +101,6 @@ from picluster.failover.system.gate_rules import (
 )
 from picluster.failover.system.nat_rules import build_nat_rules, is_tracking_connections
 
-TRIAL_TABLE = "picluster-trial"
 PRIORITY = -500
 """The chains run before connection tracking (-200), address translation (-100) and the user's filters (0)."""
 NF_INET_PRE_ROUTING = 0
@@ -193,6 +196,7 @@ class Gate:
         except OSError as error:
             raise KernelError(f"the kernel has no nftables ({error.strerror})") from error
         try:
+            self._table_flags = find_owner_flags(self._netlink)
             deletions = (delete_table(family, TRIAL_TABLE) for family in FAMILIES)
             self._netlink.commit(
                 encode_batch(*self._build_table_changes(TRIAL_ADDRESSES, Moment.now(), TRIAL_TABLE), *deletions)
@@ -394,11 +398,8 @@ class Gate:
         return covered is not None and (covered.address, covered.interface) == address_and_interface
 
     def _build_table_changes(self, addresses: Collection[FloatingAddress], now: Moment, table: str = TABLE) -> list[bytes]:
-        """Return the nftables changes that create the gate's tables anew, including the open leases. A table must exist to
-        be deleted, so it is created, deleted and created again."""
-        changes = []
-        for family in FAMILIES:
-            changes += [new_table(family, table), delete_table(family, table), new_table(family, table)]
+        """Return the nftables changes that create the gate's tables anew, including the open leases."""
+        changes = [change for family in FAMILIES for change in replace_table(family, table, self._table_flags)]
         changes.append(new_chain(NFPROTO_INET, table, "incoming", NF_INET_PRE_ROUTING, PRIORITY))
         changes.append(new_chain(NFPROTO_INET, table, "outgoing", NF_INET_LOCAL_OUT, PRIORITY))
         changes.append(new_chain(NFPROTO_ARP, table, "outgoing", NF_ARP_OUT, PRIORITY))

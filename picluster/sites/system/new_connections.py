@@ -26,7 +26,6 @@ from picluster.core.system.network.nftables import (
     NFT_META_TIME_NS,
     NFT_PAYLOAD_TRANSPORT_HEADER,
     convert_to_network_order,
-    delete_table,
     encode_batch,
     fill_set,
     load,
@@ -36,7 +35,7 @@ from picluster.core.system.network.nftables import (
     new_chain,
     new_rule,
     new_set,
-    new_table,
+    replace_table,
 )
 from picluster.errors import KernelError
 from picluster.failover.system.gate import LAST_MOMENT, PRIORITY
@@ -71,7 +70,7 @@ def _build_table_messages(address: IPAddress, duration_s: float) -> Iterator[byt
 
     The kernel stops dropping them by itself after `duration_s` seconds.
     """
-    yield from (new_table(NFPROTO_INET, TABLE), delete_table(NFPROTO_INET, TABLE), new_table(NFPROTO_INET, TABLE))
+    yield from replace_table(NFPROTO_INET, TABLE)
     yield new_set(NFPROTO_INET, TABLE, CLOSED, 1, TIME.size)
     yield new_chain(NFPROTO_INET, TABLE, "incoming", NF_INET_LOCAL_IN, PRIORITY)
     ipv4 = address.version == 4

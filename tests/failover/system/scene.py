@@ -21,6 +21,7 @@ from typing import Self
 from picluster.core.interfaces import Observation
 from picluster.core.model.inventory import Candidate, FloatingAddress, IPAddress
 from picluster.core.system.clock import BootClock
+from picluster.core.system.network import nftables
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.netlink import NLM_F_DUMP, Netlink, encode_attribute, parse_attributes
@@ -40,6 +41,11 @@ BOTH = (FLOATING, FLOATING6)
 DELNEIGH, GETNEIGH, NEIGHBOUR, NDA_DST, NDA_LLADDR = 29, 30, struct.Struct("=BxxxiHBB"), 1, 2
 NFT_MSG_GETTABLE, NFTA_TABLE_NAME = 1, 1
 ECHO = struct.Struct("!BBHHH")
+
+
+def imitate_linux_before_owned_tables() -> None:
+    """The kernel rejects the gates' table flags from now on, so any program can delete their rules. For a forked process."""
+    nftables.NFT_TABLE_F_PERSIST = 1 << 30
 
 
 def arrived(keeper: KernelAddressKeeper) -> list[Observation]:

@@ -1,8 +1,9 @@
-"""Other people's firewalls beside the gate: what they take away comes back, and what they leave alone is no news."""
+"""Other people's firewalls beside the gate: they cannot take it away, or it comes back; and their own rules are no news."""
 
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 
 from picluster.core.interfaces import GateRestored
 from picluster.core.system.network.netlink import Netlink, encode_attribute, encode_string
@@ -11,6 +12,7 @@ from picluster.core.system.network.nftables import (
     NFPROTO_ARP,
     NFPROTO_INET,
     NFTA_RULE_TABLE,
+    NFTA_TABLE_FLAGS,
     delete_table,
     dump_table_rules,
     encode_batch,
@@ -18,12 +20,20 @@ from picluster.core.system.network.nftables import (
     flush_set,
     new_table,
 )
-from tests.failover.system.scene import BOTH, FLOATING, FLOATING6, Scene, host_route
+from tests.failover.system.scene import (
+    BOTH,
+    FLOATING,
+    FLOATING6,
+    Scene,
+    host_route,
+    imitate_linux_before_owned_tables,
+    tables,
+)
+from tests.needs import needs_owned_tables
 from tests.patience import until
 from tests.support.isolation import isolated
 
 CREATE_TABLE, DELETE_TABLE, DELETE_RULE = 0, 2, 8
-NFTA_TABLE_FLAGS = 2
 
 
 def rules() -> list[bytes]:
@@ -59,8 +69,36 @@ def switch_off_table() -> None:
         )
 
 
+def empty_sets() -> None:
+    with Netlink(NETLINK_NETFILTER) as netlink:
+        sets = (FLOATING.name, f"{FLOATING.name}.2")  # renewals take turns in filling them
+        netlink.commit(encode_batch(*(flush_set(NFPROTO_INET, "picluster", name) for name in sets)))
+
+
+@needs_owned_tables
+@isolated
+def test_no_other_program_changes_the_gate_and_its_own_rules_are_flushed_as_ever() -> None:
+    with Scene() as scene, Netlink(NETLINK_NETFILTER) as netlink:
+        keeper = scene.keeper()
+        scene.take(keeper, FLOATING)
+        scene.let_lease_end(keeper, FLOATING6)
+        netlink.commit(encode_batch(new_table(NFPROTO_INET, "somebody-elses")))
+        flush_ruleset()
+        assert sorted(tables()) == [(NFPROTO_INET, "picluster"), (NFPROTO_ARP, "picluster")]
+        intact = rules()
+        for interfere in (flush_tables, delete_arp_table, switch_off_table, empty_sets):
+            with suppress(PermissionError):
+                interfere()
+            assert rules() == intact
+            assert scene.client.reaches(FLOATING.address)
+            assert not scene.client.answered(FLOATING6.address)
+        scene.take(keeper, FLOATING)
+        assert GateRestored() not in keeper.observations()
+
+
 @isolated
 def test_rules_that_somebody_takes_away_are_back_with_the_next_renewal_and_that_is_told() -> None:
+    imitate_linux_before_owned_tables()
     with Scene() as scene:
         keeper = scene.keeper()
         assert keeper.hold(FLOATING, scene.lease(60_000))
@@ -83,6 +121,7 @@ def test_rules_that_somebody_takes_away_are_back_with_the_next_renewal_and_that_
 
 @isolated
 def test_what_was_open_when_the_rules_went_is_opened_again_for_the_rest_of_its_own_lease_only() -> None:
+    imitate_linux_before_owned_tables()
     with Scene() as scene:
         keeper = scene.keeper()
         for floating in (FLOATING, FLOATING6):  # adding an address may wait for the kernel for longer than the short lease
@@ -97,6 +136,7 @@ def test_what_was_open_when_the_rules_went_is_opened_again_for_the_rest_of_its_o
 
 @isolated
 def test_rules_that_are_gone_when_an_address_is_let_go_are_made_again_and_shut() -> None:
+    imitate_linux_before_owned_tables()
     with Scene() as scene:
         keeper = scene.keeper()
         for floating in BOTH:
@@ -124,12 +164,11 @@ def test_other_peoples_rules_are_no_news() -> None:
 
 @isolated
 def test_an_emptied_set_is_filled_by_the_next_renewal() -> None:
+    imitate_linux_before_owned_tables()
     with Scene() as scene:
         keeper = scene.keeper()
         assert keeper.hold(FLOATING, scene.lease(60_000))
-        with Netlink(NETLINK_NETFILTER) as netlink:
-            sets = (FLOATING.name, f"{FLOATING.name}.2")  # renewals take turns in filling them
-            netlink.commit(encode_batch(*(flush_set(NFPROTO_INET, "picluster", name) for name in sets)))
+        empty_sets()
         assert not scene.client.answered(FLOATING.address)
         scene.take(keeper, FLOATING)
         assert GateRestored() not in keeper.observations()

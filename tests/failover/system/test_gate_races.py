@@ -6,7 +6,7 @@ from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import NETLINK_NETFILTER, delete_table, encode_batch
 from picluster.failover.system.gate import Gate, Moment
 from picluster.failover.system.gate_rules import FAMILIES, TABLE
-from tests.failover.system.scene import FLOATING, Scene, tables
+from tests.failover.system.scene import FLOATING, Scene, imitate_linux_before_owned_tables, tables
 from tests.support.isolation import isolated
 
 
@@ -25,6 +25,7 @@ class OvertakenGate(Gate):
 
 @isolated
 def test_rules_that_are_gone_before_they_can_be_read_are_made_again() -> None:
+    imitate_linux_before_owned_tables()
     with Scene() as scene:
         gate = OvertakenGate()
         gate.cover(FLOATING)

@@ -20,8 +20,17 @@ from picluster.errors import InventoryError, KernelError
 from picluster.failover.system.address_keeper import KernelAddressKeeper
 from picluster.failover.system.gate import Gate
 from picluster.inventory import load
-from tests.failover.system.scene import FLOATING, INTRUDER, Scene, arrived, host_route, tables
+from tests.failover.system.scene import (
+    FLOATING,
+    INTRUDER,
+    Scene,
+    arrived,
+    host_route,
+    imitate_linux_before_owned_tables,
+    tables,
+)
 from tests.failover.system.test_nat_rules import OWN, PUBLISH, Conversation, container, voice
+from tests.needs import is_linux_at_least, needs_owned_tables
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.needs("nft")
@@ -63,14 +72,16 @@ def nft(commands):
     subprocess.run(["nft", "--file", "-"], input=commands, text=True, check=True)
 
 
-def hold_all_through_a_flush_and_a_restart(version):
+def hold_all_through_a_flush_and_a_restart(version, is_owned):
+    if not is_owned:
+        imitate_linux_before_owned_tables()
     scene = Scene()
     scene.client.links.add_address("eth0", "10.77.1.250/24")
     scene.pi.add_address("eth0", "10.77.1.251/24")
     service = voice(container(scene.pi, 1), 80)
     talk = Conversation(scene.client.namespace, service)
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1", encoding="ascii")
-    if os.access(OPTION_MEMORY, os.W_OK) and tuple(map(int, os.uname().release.split(".")[:2])) >= (6, 8):
+    if os.access(OPTION_MEMORY, os.W_OK) and is_linux_at_least(6, 8):
         OPTION_MEMORY.write_text("10240", encoding="ascii")
     with scene.intruder.namespace.enter():
         intruder = scene.intruder.neighbours()
@@ -111,9 +122,10 @@ def hold_all_through_a_flush_and_a_restart(version):
 
     nft(f"flush ruleset\n{PUBLISH}")
     renew_together(keeper)
-    assert GateRestored() in keeper.observations()
+    assert (GateRestored() in keeper.observations()) != is_owned
     check_published_port(keeper)
 
+    keeper._gate._netlink.close()  # as when the agent is killed
     restarted = KernelAddressKeeper(scene.clock)
     restarted.clear_addresses(addresses)
     assert not {host_route(floating) for floating in addresses} & set(scene.configured())
@@ -125,9 +137,9 @@ def hold_all_through_a_flush_and_a_restart(version):
 
 
 @pytest.mark.needs("root")
-@pytest.mark.parametrize("version", [4, 6])
-def test_all_addresses_are_held_and_guarded_through_a_flush_and_a_restart(version):
-    run_as_machines_root(functools.partial(hold_all_through_a_flush_and_a_restart, version))
+@pytest.mark.parametrize(("version", "is_owned"), [(4, False), (6, False), pytest.param(4, True, marks=needs_owned_tables)])
+def test_all_addresses_are_held_and_guarded_through_a_flush_and_a_restart(version, is_owned):
+    run_as_machines_root(functools.partial(hold_all_through_a_flush_and_a_restart, version, is_owned))
 
 
 @pytest.mark.needs("root")

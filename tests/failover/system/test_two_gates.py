@@ -12,6 +12,7 @@ import pytest
 from picluster.agent.system.executor_socket import AgentEnd
 from picluster.agent.system.service_gate import ServiceGate
 from picluster.core.model.executor_messages import Hold, Task
+from picluster.core.system.network import nftables
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
     NETLINK_NETFILTER,
@@ -23,13 +24,15 @@ from picluster.core.system.network.nftables import (
 )
 from picluster.failover.system.gate import Gate, KnownGeneration, Moment
 from picluster.failover.system.gate_rules import TABLE
-from tests.failover.system.scene import BOTH, FLOATING, MS, Scene
+from tests.failover.system.scene import BOTH, FLOATING, MS, Scene, imitate_linux_before_owned_tables, tables
+from tests.needs import needs_owned_tables
 from tests.support.isolation import isolated
 
 
 @pytest.mark.needs("root")
 @isolated
 def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
+    imitate_linux_before_owned_tables()
     with Scene(), Netlink(NETLINK_NETFILTER) as netlink:
         known = KnownGeneration()
         addresses = Gate(known=known)
@@ -49,9 +52,36 @@ def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
             assert addresses.take_restored_flag()
 
 
+@needs_owned_tables
+@pytest.mark.needs("root", "nft")
+@pytest.mark.parametrize("is_owned_before", [False, True], ids=["after 0.9.0", "after this release"])
+def test_both_gates_outlast_a_flush_and_their_agent_and_the_next_agent_takes_them_over(is_owned_before) -> None:
+    @isolated
+    def play():
+        persist = nftables.NFT_TABLE_F_PERSIST
+        if not is_owned_before:
+            imitate_linux_before_owned_tables()
+        for is_owned in (is_owned_before, True, True):
+            addresses, services = Gate(), ServiceGate()
+            addresses.cover(FLOATING)
+            services.open({"home": (Path("/"), 1)}, {"home": 0})
+            if is_owned:
+                subprocess.run(["nft", "flush", "ruleset"], check=True)
+            addresses._netlink.close()  # as when the agent is killed
+            services.close()
+            assert subprocess.check_output(["nft", "list", "ruleset"]).count(b" drop\n") == 4
+            nftables.NFT_TABLE_F_PERSIST = persist
+        Gate().close()
+        ServiceGate().remove()
+        assert tables() == []
+
+    play()
+
+
 @pytest.mark.needs("root", "nft")
 @isolated
 def test_a_renewal_restores_the_rules_of_all_services_after_a_flush() -> None:
+    imitate_linux_before_owned_tables()
     services = ServiceGate()
     until_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS
     for name in ("home", "diary"):
@@ -65,6 +95,7 @@ def test_a_renewal_restores_the_rules_of_all_services_after_a_flush() -> None:
 @pytest.mark.needs("root", "nft")
 @isolated
 def test_a_gate_without_a_lease_is_restored_too() -> None:
+    imitate_linux_before_owned_tables()
     gate = Gate()
     gate.cover(FLOATING)
     before = subprocess.check_output(["nft", "list", "ruleset"])
@@ -91,6 +122,8 @@ def test_the_kernel_gets_the_timeout_of_a_services_lease() -> None:
 @pytest.mark.needs("root", "nft")
 @isolated
 def test_leases_that_are_renewed_together_take_one_transaction_and_end_as_if_alone() -> None:
+    imitate_linux_before_owned_tables()
+
     def renew(gate, turn, *, is_joint):
         now = Moment(2_000_000_000 * 1_000 * MS, 0)
         leases = {floating.name: (turn + number) * 3_600_000 * MS for number, floating in enumerate(BOTH)}
@@ -178,6 +211,7 @@ def test_one_error_neither_silences_the_services_for_good_nor_frees_them() -> No
 @pytest.mark.needs("root", "nft")
 @isolated
 def test_the_rules_of_a_hundred_apps_with_three_containers_each_are_restored() -> None:
+    imitate_linux_before_owned_tables()
     names = [f"app{number:029}" for number in range(300)]
     until_ns = dict.fromkeys(names, time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS)
     services = ServiceGate()

@@ -9,6 +9,7 @@ false ends the rule. So `ip daddr 10.0.0.5 drop` is  load(network header, offset
 
 from __future__ import annotations
 
+import errno
 import socket
 import struct
 from collections.abc import Iterable
@@ -53,6 +54,9 @@ NFTA_LIST_ELEM = 1
 NFTA_HOOK_HOOKNUM = 1
 NFTA_HOOK_PRIORITY = 2
 NFTA_TABLE_NAME = 1
+NFTA_TABLE_FLAGS = 2
+NFT_TABLE_F_OWNER = 0x2
+NFT_TABLE_F_PERSIST = 0x4
 NFTA_CHAIN_TABLE = 1
 NFTA_CHAIN_NAME = 3
 NFTA_CHAIN_HOOK = 4
@@ -114,6 +118,7 @@ GENERIC = struct.Struct(">BBH")
 """struct nfgenmsg: family, version, and for BEGIN and END the subsystem."""
 SUBSYSTEM = GENERIC.pack(socket.AF_UNSPEC, 0, NFNL_SUBSYS_NFTABLES)
 ANY_GENERATION = bytes(4)
+TRIAL_TABLE = "picluster-trial"
 
 
 def encode_number(kind: int, value: int) -> bytes:
@@ -174,9 +179,32 @@ def dump_table_rules(netlink: Netlink, families: Iterable[int], table: str) -> l
     return [bytes([answer.body[0]]) + bytes(answer.body[GENERIC.size :]) for answer in answers]
 
 
-def new_table(family: int, name: str) -> bytes:
-    """Encode a change that creates the table, and does nothing if it exists."""
-    return encode_change(NFT_MSG_NEWTABLE, family, encode_string(NFTA_TABLE_NAME, name))
+def find_owner_flags(netlink: Netlink) -> int:
+    """Return the flags for a table that only this socket can change, and that `flush ruleset` skips. Once the socket is
+    closed, the table stays, and any program can change it.
+
+    Before Linux 6.9 there are none, since an owned table would go with its socket.
+    """
+    flags = NFT_TABLE_F_OWNER | NFT_TABLE_F_PERSIST
+    trial = encode_batch(*replace_table(NFPROTO_INET, TRIAL_TABLE, flags), delete_table(NFPROTO_INET, TRIAL_TABLE))
+    try:
+        netlink.commit(trial)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.EOPNOTSUPP):
+            raise
+        return 0
+    return flags
+
+
+def new_table(family: int, name: str, flags: int = 0) -> bytes:
+    """Encode a change that creates the table. Without `flags`, it does nothing if the table exists."""
+    flags_attribute = encode_number(NFTA_TABLE_FLAGS, flags) if flags else b""
+    return encode_change(NFT_MSG_NEWTABLE, family, encode_string(NFTA_TABLE_NAME, name), flags_attribute)
+
+
+def replace_table(family: int, name: str, flags: int = 0) -> list[bytes]:
+    """Encode the changes that leave an empty table, whether or not it existed. Only an existing one can be deleted."""
+    return [new_table(family, name), delete_table(family, name), new_table(family, name, flags)]
 
 
 def delete_table(family: int, name: str) -> bytes:
