@@ -92,7 +92,7 @@ def holds_until_its_lease_ends(stage, board):
         time.sleep(3)
         assert is_pinged(stage, WEB), "it renews its lease"
         assert not any(map(has_address, others))
-    board.run("kill", "-STOP", agent)
+    board.run("sh", "-c", f"kill -STOP {agent} && nft flush ruleset")
     stage.until(lambda: has_address(others[0]), "pi1 has taken over")
     # At once, since the kernel removes the address some seconds after its lease.
     assert not is_pinged(stage, WEB, seconds=1)
