@@ -22,6 +22,7 @@ class Node:
         self.load, self.state, self.error, self.probes = 1.0, ServiceState.RUNNING, 0, 0
         self.is_on, self.ended = threading.Event(), False
         self.is_on.set()
+        self._probers = []
 
     def run(self, *periods):
         """Return whether the share is marked after each period. A period is a function that sets the scene."""
@@ -35,6 +36,7 @@ class Node:
 
     def _probe(self, _share):
         self.probes += 1
+        self._probers.append(threading.current_thread())
         self.is_on.wait()
         if self.error:
             raise OSError(self.error, "no")
@@ -45,6 +47,8 @@ class Node:
     def rest(self, _seconds):
         if self.is_on.is_set():
             until(lambda: set(threading.enumerate()) <= self._threads, "the probe ends")
+            for thread in self._probers:  # it is alive for a moment after it has left that list
+                thread.join()
         self._seen.append(self.mark.exists())
         self.ended = not self._periods
         if self._periods:
