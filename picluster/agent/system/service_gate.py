@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 
 from picluster.core.measures import NS_PER_MS
@@ -105,9 +105,13 @@ class ServiceGate:
         """Close the netlink socket. The rules stay, so that a service that still runs is blocked after its lease."""
         self._netlink.close()
 
+    @cached_property
+    def _table_flags(self) -> int:
+        return find_owner_flags(self._netlink)
+
     def _build_table_messages(self, now: Moment) -> Iterable[bytes]:
         """Yield the netlink messages that create the table anew, with a drop rule and the present lease of each service."""
-        yield from replace_table(NFPROTO_INET, TABLE, find_owner_flags(self._netlink))
+        yield from replace_table(NFPROTO_INET, TABLE, self._table_flags)
         yield new_chain(NFPROTO_INET, TABLE, "outgoing", NF_INET_LOCAL_OUT, PRIORITY)
         for set_id, (name, (group_id, level)) in enumerate(self._installed_groups.items(), start=1):
             yield new_set(NFPROTO_INET, TABLE, name, set_id, TIME.size)

@@ -52,6 +52,18 @@ def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
             assert addresses.take_restored_flag()
 
 
+@pytest.mark.needs("root")
+@isolated
+def test_each_further_service_takes_one_transaction() -> None:
+    with Netlink(NETLINK_NETFILTER) as netlink:
+        services = ServiceGate()
+        services.open({"first": (Path("/"), 1)}, {"first": 0})
+        before = read_generation(netlink)
+        for name in ("home", "diary", "wiki"):
+            services.open({name: (Path("/"), 1)}, {name: 0})
+        assert read_generation(netlink) - before == 3
+
+
 @needs_owned_tables
 @pytest.mark.needs("root", "nft")
 @pytest.mark.parametrize("is_owned_before", [False, True], ids=["after 0.9.0", "after this release"])
