@@ -3,7 +3,6 @@
 import re
 from collections import Counter
 from functools import cache
-from itertools import takewhile
 from pathlib import Path
 
 from picluster.cli.command_line import list_subcommands, load_verb
@@ -53,18 +52,13 @@ def repeats_the_page(line, command):
     return all(word.startswith("-") for word in words) or f"{command} {words[0]}" in COMMANDS
 
 
-def is_only_the_usage(paragraph, command):
-    """Return whether the paragraph is one example that just fills in one argument."""
-    return bool(re.fullmatch(rf" *(?:sudo )?picluster {command} [a-z0-9][\w-]*  .*", paragraph))
-
-
 def format_help(text, command=None):
     """Turn a help text into Markdown: its examples become code, and the names of pages become links."""
     paragraphs = []
     for paragraph in text.strip("\n").split("\n\n"):
         is_bare_example = re.match(r"(sudo )?picluster .*  ", paragraph)
         kept = "\n".join(line for line in paragraph.split("\n") if not (command and repeats_the_page(line, command)))
-        if kept and not is_only_the_usage(kept, command):
+        if kept:
             paragraphs.append(re.sub(r"(?m)^", "    ", kept) if is_bare_example else kept)
     return PAGE_NAME.sub(lambda page: f"[{Path(page[0]).stem}](../{page[1] or '../hardware.md'})", "\n\n".join(paragraphs))
 
@@ -89,31 +83,13 @@ def list_common_lines():
     return list(lines.values())
 
 
-@cache
-def list_own_lines(command):
-    return {format_option(option) for option in list_explained(command) if option.names} - set(list_common_lines())
-
-
-def find_sibling(command):
-    """Return an earlier command that describes several options of this one, and their lines."""
-    for earlier in takewhile(lambda other: other != command, COMMANDS):
-        if len(shared := list_own_lines(earlier) & list_own_lines(command)) > 1:
-            return earlier, shared
-    return "", set()
-
-
 def format_command(command):
-    usage, lines, repeated = ["picluster", command, *words_of(declarations_of(command))], [], []
-    sibling, shared = find_sibling(command)
+    usage, lines = ["picluster", command, *words_of(declarations_of(command))], []
     for option in list_explained(command):
         if format_option(option) in list_common_lines():
             usage.append(f"[{spell_option(option, option.names[-1:])}]")
-        elif format_option(option) in shared:
-            repeated.append(f"`{option.names[-1]}`")
         else:
             lines.append(format_option(option))
-    if repeated:
-        lines.append(f"- {', '.join(repeated)}: as in [{sibling}](#{sibling.replace(' ', '-')})")
     return f"Usage: `{' '.join(usage)}`\n\n" + "\n".join(lines)
 
 
@@ -145,11 +121,6 @@ def test_the_page_explains_every_option_under_its_command():
     for command in COMMANDS:
         for option in list_explained(command):
             is_common = format_option(option) in list_common_lines()
-            sibling, shared = find_sibling(command)
-            if format_option(option) in shared:
-                assert re.search(rf"`{option.names[-1]}`.*: as in \[{sibling}\]", sections[command]), (command, option)
-                assert format_option(option) in sections[sibling]
-                continue
             pattern = rf"^Usage: .*\[{option.names[-1]}[] ]" if is_common else rf"^- `{', '.join(option.names)}.*`: \S"
             assert re.search(pattern, sections[command], re.MULTILINE), (command, option)
 
