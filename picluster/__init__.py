@@ -4,4 +4,4 @@ Start reading at `picluster.failover`, the rules that decide who holds a floatin
 shows the other packages.
 """
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
