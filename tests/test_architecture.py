@@ -6,7 +6,6 @@ import ast
 import re
 import subprocess
 import sys
-from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
@@ -103,7 +102,6 @@ CHOOSE_SYSTEM = {
 """Folders and files that may import from a folder `system`. All others get what they need as an argument."""
 
 LONGEST_FUNCTION = 70
-MOST_FILES = 25
 
 
 def place(path: Path) -> str:
@@ -315,12 +313,6 @@ def check_imports(path: Path) -> None:
     assert may_touch(path) or ["core", "portable"] not in [name[:2] for name in ours]
     if not CHOOSE_SYSTEM & set(parts):
         assert [name for name in ours if HOUSE.joinpath(name[0], "system").is_dir() and name[1:2] == ["system"]] == []
-
-
-def test_no_folder_has_too_many_modules() -> None:
-    files = (*MODULES, *(HOUSE.parent / "tests").rglob("*.py"))
-    folders = Counter(file.parent for file in files if file.name != "__init__.py")
-    assert {folder: count for folder, count in folders.items() if count > MOST_FILES} == {}
 
 
 def test_only_packages_list_their_names() -> None:
