@@ -1,4 +1,4 @@
-"""Finds what an app's data lacks in this inventory: a file, a volume that another app filled, or sole use of a database."""
+"""Finds what an app lacks in this inventory: a file, a volume that another app filled, or sole use of a database or port."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.missing_files import list_missing_files, was_deployed
+from picluster.apps.port_clashes import find_port_clashes
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -21,6 +22,7 @@ DATABASE_FOLDER = re.compile(r"/(?:var/lib|bitnami|data/db|opt/couchdb/data)(?:/
 def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
     """Yield the needs of each app. `source` is the inventory's path."""
     second_servers = _find_second_servers(inventory)
+    clashes = list(find_port_clashes(inventory))
     for name, app in apps_of(inventory).items():
         findings = second_servers.get(name, ())
         conflict = next((text for weight, text in findings if weight is Weight.DOES_NOT_WORK), "")
@@ -29,7 +31,15 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
         unexplained = [folder for folder in app.data if folder.is_unexplained]
         if unexplained and was_deployed(app, source):
             unexplained = []
-        yield AppNeeds(name, conflict, list_missing_files(app, source), tuple(reservations), tuple(unexplained))
+        yield AppNeeds(
+            name,
+            conflict,
+            list_missing_files(app, source),
+            tuple(reservations),
+            tuple(unexplained),
+            obstacles=tuple(clash.text for clash in clashes if name in clash.apps and clash.is_certain),
+            doubts=tuple(clash.text for clash in clashes if name in clash.apps and not clash.is_certain),
+        )
 
 
 def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, str]]]:

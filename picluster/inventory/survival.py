@@ -19,6 +19,7 @@ from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.images.late_saving import LateSaving, find_late_saving_of_service
 
 BEFORE_RESERVATIONS = ", but "
+ALSO = ". Also, "
 APP_SURVIVES = "can fail over"
 ATTACHED_DEVICE = re.compile(r"/dev/(?:tty[A-Z]\w+|serial.*|hidraw\d+|usb/.+|bus/usb/\d+/\d+)")
 """Serial ports and single USB devices."""
@@ -41,6 +42,10 @@ class AppNeeds:
     """Facts about its data that do not prevent a failover."""
     external_volumes: tuple[DataFolder, ...] = ()
     """The external volumes that would start empty, although the owner has not said so."""
+    obstacles: tuple[str, ...] = ()
+    """Why it does not work, each with its fix."""
+    doubts: tuple[str, ...] = ()
+    """Why it may not work, each with its fix."""
 
 
 class Folder(Protocol):
@@ -80,7 +85,7 @@ def required_free_space_mb(images: Iterable[str]) -> int:
 
 def can_survive_node_failure(inventory: Inventory, name: str, services: Sequence[Service]) -> bool:
     """Return whether the named app or service is placed, and has its data, so that it outlives a dead Pi."""
-    return not _find_worst_problem(inventory, name, services)
+    return not (_find_worst_problem(inventory, name, services) or find_app_needs(inventory, name).doubts)
 
 
 def find_loss_s(services: Iterable[Service]) -> int:
@@ -105,8 +110,8 @@ def describe_survival(
     """
     app = apps_of(inventory).get(name)
     objection = _find_worst_problem(inventory, name, services, obstacle)
-    if doubt:
-        objection = f"{objection}. Also, {doubt}" if objection else f"may not work on these Pis: {doubt}"
+    if doubts := ALSO.join(filter(None, (doubt, *find_app_needs(inventory, name).doubts))):
+        objection = f"{objection}{ALSO}{doubts}" if objection else f"may not work on these Pis: {doubts}"
     if objection:
         return f"! {name} {objection}."
     if folder and not app and (unread := [service for service in services if _may_have_image_volume(service, folder)]):
@@ -117,7 +122,7 @@ def describe_survival(
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     reservations = [*_warn_of_written_shares(services), *_warn_of_device_folders(services)]
     reservations += [*find_app_needs(inventory, name).reservations, *([app.heaviest[1]] if app and app.heaviest else ())]
-    remark = BEFORE_RESERVATIONS + ". Also, ".join(reservations) if reservations else ""
+    remark = BEFORE_RESERVATIONS + ALSO.join(reservations) if reservations else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{remark}."
 
 
@@ -212,12 +217,12 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
     app = apps_of(inventory).get(name)
     weight, note = app.heaviest if app and app.heaviest else (None, "")
     cause = note if weight is Weight.DOES_NOT_WORK else obstacle or _find_space_shortage(services)
-    cause = find_app_needs(inventory, name).conflict or cause
-    if cause:
+    needs = find_app_needs(inventory, name)
+    if cause := needs.conflict or cause or ALSO.join(needs.obstacles):
         return f"does not work on these Pis: {cause}"
-    if paths := find_app_needs(inventory, name).missing_files:
+    if paths := needs.missing_files:
         return f"cannot start yet: it needs {join_first_few(paths)}. Create the missing paths"
-    if folders := find_app_needs(inventory, name).external_volumes:
+    if folders := needs.external_volumes:
         return f"cannot start yet: {'. '.join(explain_external_volume(name, folders[0]))}"
     cause = note if weight is Weight.LOSES_DATA else _find_failover_obstacle(inventory, services)
     return cause and f"does not survive a dead Pi: {cause}"

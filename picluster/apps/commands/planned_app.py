@@ -14,6 +14,7 @@ from picluster.apps.routes.route import Route
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import Weight, apps_of
+from picluster.inventory.survival import ALSO, find_app_needs
 
 
 @frozen_dataclass
@@ -71,4 +72,4 @@ class PlannedApp:
     def obstacle(self) -> str:
         """The reason why the app cannot work on the Pis; empty if there is none."""
         weight, note = apps_of(self.after)[self.name].heaviest or (None, "")
-        return note if weight is Weight.DOES_NOT_WORK else ""
+        return note if weight is Weight.DOES_NOT_WORK else ALSO.join(find_app_needs(self.after, self.name).obstacles)
