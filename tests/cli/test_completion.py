@@ -115,7 +115,7 @@ def test_bash_completes_services(tmp_path: Path) -> None:
     assert completed("services", "re", where=tmp_path) == ["remove", "renew", "rehearse", "restart"]
     assert completed("services", "restart", "", where=tmp_path) == ["home", "photos"]
     assert completed("services", "stop", "p", where=tmp_path) == ["photos"]
-    for words in (["logs"], ["up"], ["up", "--yes", "home"], ["stop", "home"]):
+    for words in (["logs"], ["up"], ["up", "--yes", "home"], ["stop", "home"], ["move"], ["drill"]):
         assert completed(*words, "p", where=tmp_path) == ["photos"]
     (tmp_path / "compose.yml").touch()
     assert completed("services", "import", "", where=tmp_path) == ["compose.yml", "home.toml"]

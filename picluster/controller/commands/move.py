@@ -31,7 +31,10 @@ from picluster.errors import PiclusterError
 
 class MoveOptions(AgentOptions):
     address: str | None = word(
-        "ADDRESS", completes=Completion.ADDRESSES, default=None, help="the floating address's name, such as web"
+        "ADDRESS",
+        completes=Completion.ADDRESSES | Completion.SERVICES,
+        default=None,
+        help="the floating address's name, such as web",
     )
     to: str | None = option("--to", completes=Completion.NODES, metavar="NODE", help="the node to move the address to")
     force: bool = flag("--force", help="move even to a node where a service has failed; no data is lost")

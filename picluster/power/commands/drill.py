@@ -87,7 +87,7 @@ def port_number(word: str) -> int:
 class DrillOptions(InventoryOption, DryRunOption, YesOption):
     names: tuple[str, ...] = words(
         "SERVICE",
-        completes=Completion.INVENTORIES,
+        completes=Completion.INVENTORIES | Completion.SERVICES,
         help="the app or service to measure (default: the first that can move); an inventory name may precede it",
     )
     address: str | None = option(
