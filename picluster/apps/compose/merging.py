@@ -27,6 +27,7 @@ CONCATENATED_KEYS = ("env_file", "dns", "dns_search", "tmpfs", "label_file")
 RESOURCES = ("services", "volumes", "networks", "configs", "secrets")
 VARIABLE = re.compile(r"\$\{[^{}]*\}")
 DEEPEST = 20
+LONGEST_CHAIN = 100
 MOST_FILES = 200
 MOST_VALUES = 100_000
 
@@ -101,7 +102,7 @@ class _Merger:
             file_content: Content = dict(document.content)
             if isinstance(services := file_content.get("services"), dict):
                 file_content["services"] = {
-                    name: self._resolve_extends(document, folder, name, variables, depth) for name in services
+                    name: self._resolve_extends(document, folder, name, variables) for name in services
                 }
             if depth:
                 file_content = _rebase_paths(self._interpolate(file_content, document, variables), folder)
@@ -124,21 +125,26 @@ class _Merger:
         return self.documents[-1]
 
     def _resolve_extends(
-        self, document: Document, folder: str, name: object, variables: Mapping[str, str], depth: int
+        self, document: Document, folder: str, name: object, variables: Mapping[str, str], chain: Sequence[object] = ()
     ) -> Any:
         """Return a service merged over the one that it extends. Its paths are relative to `folder`, like those of the
         document.
 
-        `variables` are filled into the reference, and into a base from another folder. `depth` counts the references
-        followed. Raises InventoryError beyond `DEEPEST`, or if the base is missing.
+        `variables` are filled into the reference, and into a base from another folder. `chain` has the services that
+        led here. Raises InventoryError for a loop, a very long chain, or a missing base.
         """
         services: Any = document.content["services"]
         service = services[name]
         place = ("services", str(name), "extends")
         if not isinstance(service, dict) or service.get("extends") is None:
             return service
-        if depth > DEEPEST:
+        link = (posixpath.normpath(document.source), name)
+        if link in chain:
             raise _make_error(document, place, "the services extend each other in a loop", "Remove one extends")
+        if len(chain) >= LONGEST_CHAIN:
+            raise _make_error(
+                document, place, f"more than {LONGEST_CHAIN} services extend each other", "Remove some extends"
+            )
         reference = self._interpolate(service["extends"], document, variables)
         reference = reference if isinstance(reference, dict) else {"service": reference}
         base_name = str(reference.get("service"))
@@ -149,7 +155,7 @@ class _Merger:
                 document, place, f"{source.source} has no service {quote_value(base_name)}", "Specify one of its services"
             )
         base_folder = posixpath.dirname(file)
-        base = self._resolve_extends(source, posixpath.join(folder, base_folder), base_name, variables, depth + 1)
+        base = self._resolve_extends(source, posixpath.join(folder, base_folder), base_name, variables, (*chain, link))
         if base_folder:
             base = _rebase_service_paths(self._interpolate(base, source, variables), base_folder)
         overrides = {key: value for key, value in service.items() if key != "extends"}
@@ -167,8 +173,8 @@ class _Merger:
             entry = written_entry if isinstance(written_entry, dict) else {"path": written_entry}
             paths = [posixpath.join(folder, str(path)) for path in _convert_to_list(entry.get("path"))]
             if not paths or depth > DEEPEST:
-                problem = "the files include each other in a loop" if paths else "an entry has no path"
-                raise _make_error(document, ("include",), problem, "Correct it")
+                problem = f"the files include each other in a loop, or more than {DEEPEST} deep"
+                raise _make_error(document, ("include",), problem if paths else "an entry has no path", "Correct it")
             project_folder = (
                 posixpath.join(folder, str(entry.get("project_directory"))) if entry.get("project_directory") else ""
             )
