@@ -96,7 +96,8 @@ def add_app(
     )
     if backup_file:
         removal = [f"To remove it: picluster services remove {name}"]
-        show_next_steps(*(removal if has_only_tools(project) else _describe_next_steps(path, planned)))
+        is_useless = planned.obstacle and has_only_tools(project)
+        show_next_steps(*(removal if is_useless else _describe_next_steps(path, planned)))
     return 0
 
 
@@ -144,8 +145,8 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     has_volume = bool(apps_of(planned.after)[name].volume)
     data_bytes = planned.data_bytes
     needs = find_app_needs(planned.after, name)
-    if planned.obstacle or needs.missing_files or needs.external_volumes:
-        yield "Fix the errors, then run: picluster check"
+    if planned.obstacle or needs.doubts or needs.missing_files or needs.external_volumes:
+        yield f"Fix the errors, then run: picluster check. To remove the app instead: picluster services remove {name}"
     yield f"To deploy it, now and after each edit: {format_up_command(path)}"
     if has_volume and data_bytes == 0:
         yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"

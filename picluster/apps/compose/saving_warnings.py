@@ -10,6 +10,7 @@ from typing import Any
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
+from picluster.core.frozen import replace
 from picluster.core.model.containers import is_within
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.images.late_saving import LateSaving, ProgramSettings, find_late_saving
@@ -39,7 +40,8 @@ def list_late_savings(
     """Yield each such service of the Compose file by its name there. `overrides` are the services' sections in the
     inventory, which may still have mistakes.
 
-    A Redis that serves other containers, and for which the file mounts no data, is taken for their cache.
+    A Redis that serves other containers, and for which the file mounts no data, may be their cache or their only store. So
+    it counts, but gets no warning.
     """
 
     def read_mounted_file(draft: ServiceDraft, path: str) -> str | None:
@@ -59,7 +61,8 @@ def list_late_savings(
     named_volumes = {volume.name for volume in imported.volumes if volume.origin}
     for part, draft in zip(imported.names, imported.services, strict=True):
         has_no_data = len(imported.services) > 1 and named_volumes.isdisjoint(one.volume for one in draft.mounts)
-        if find_known_image(draft.image).section == "redis" and (has_no_data or needs_only_a_cache):
+        is_redis = find_known_image(draft.image).section == "redis"
+        if is_redis and needs_only_a_cache:
             continue
         command, variables = (overrides.get(part, {}).get(key) for key in ("command", "environment"))
         variables = {name: str(value) for name, value in variables.items()} if isinstance(variables, dict) else {}
@@ -70,4 +73,4 @@ def list_late_savings(
             partial(read_file, part) if read_file else partial(read_mounted_file, draft),
         )
         if saving := find_late_saving(program):
-            yield part, saving
+            yield part, replace(saving, warning="") if is_redis and has_no_data else saving

@@ -59,10 +59,16 @@ UNSUPPORTED_KEYS: Reasons = {
     "cgroup_parent": ("picluster gives each service its own control group", "Delete it"),
 }
 UNNEEDED_KEYS = (
-    *("expose", "pull_policy", "pull_refresh_after"),
-    *("attach", "develop", "links", "profiles", "device_cgroup_rules"),
+    *("expose", "pull_policy"),
+    *("attach", "links", "profiles", "device_cgroup_rules"),
 )
 """The keys that need no setting here. `expose` is among them since services reach each other at all ports."""
+PINNED_IMAGES = ("it has no effect, since images are pinned", "To get a newer image, run picluster services update")
+KEYS_WITHOUT_EFFECT: Reasons = {
+    "develop": ("it has no effect, since nothing watches your files", "After an edit, run picluster up"),
+    "pull_refresh_after": PINNED_IMAGES,
+}
+REFRESHING_POLICY = re.compile(r"always|daily|weekly|refresh|every_.*")
 ADD_AS_APP = "Add this Compose file with picluster services add"
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
@@ -122,6 +128,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack,
     if section.read_text("network_mode") == "host":
         draft.network = Network(NetworkMode.HOST)
     section.mark_unneeded(*UNNEEDED_KEYS)
+    _note_keys_without_effect(section)
     section.skip("container_name")
     read_command(section, draft, stack)
     read_ports(section, draft, stack)
@@ -141,6 +148,14 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack,
     section.skip("volumes_from")  # it is handled after all services are read
     _note_unread_labels(section, draft)
     section.report_unread_keys(UNSUPPORTED_KEYS)
+
+
+def _note_keys_without_effect(section: Section) -> None:
+    is_refreshed = REFRESHING_POLICY.fullmatch(section.peek().read_text("pull_policy") or "")
+    for key, reason in {**KEYS_WITHOUT_EFFECT, **({"pull_policy": PINNED_IMAGES} if is_refreshed else {})}.items():
+        if key in section:
+            section.notes.add_difference(section.path_of(key), *reason)
+    section.skip(*KEYS_WITHOUT_EFFECT)
 
 
 def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
@@ -365,9 +380,10 @@ def read_devices(section: Section, draft: ServiceDraft) -> None:
 
 
 def _note_database_without_volume(section: Section, draft: ServiceDraft, stack: Stack) -> None:
-    """Record a note if the service is a database without a volume, whose data a failover would lose."""
+    """Record a note if an imported database has no volume. That of an app has its layer and its image's VOLUME."""
     if (
-        not draft.mounts
+        not stack.target.is_app
+        and not draft.mounts
         and is_database_without_storage(draft.container)
         and not read_image_facts(stack.target.images, draft.image).volumes
     ):

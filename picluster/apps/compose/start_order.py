@@ -11,6 +11,7 @@ from picluster.apps.compose.durations_and_modes import parse_compose_duration
 from picluster.apps.compose.section import Section
 from picluster.core.frozen import replace
 from picluster.core.model.services import STOP_S
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.value_reader import quote_value, suggest_option
 from picluster.services.containers.install import STOPPING_S
 from picluster.services.containers.inventory import RESTART
@@ -122,7 +123,8 @@ def _read_restart_policy(name: str, section: Section, draft: ServiceDraft, stack
             section.notes.add_documented_difference(section.path, Difference.NO_RESTART_KEY)
     if policy != "always":
         draft.restart = policy
-        if policy == "no" and not draft.ports and not draft.host_network:
+        is_known_server = name in stack.awaited_services or find_known_image(draft.image).role is not ImageRole.APP
+        if policy == "no" and not (draft.ports or draft.host_network or is_known_server):
             section.notes.add_documented_difference(section.path_of("restart"), Difference.JOBS_RUN_AGAIN)
 
 

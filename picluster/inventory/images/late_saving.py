@@ -138,7 +138,8 @@ def _judge_redis(program: ProgramSettings, lines: Sequence[Sequence[str]] | None
         return LateSaving(KEYS, interval_s)
     place = "REDIS_ARGS" if program_of(program.image).startswith("redis-stack") else "its command"
     option = f"--save {LONGEST_SAVE_INTERVAL_S} 1"
-    warning = f"saves infrequently (up to an hour apart by default). Unless it is a cache, add to {place}: {option}"
+    spacing = "by its own save points" if save_points else "up to an hour apart by default"
+    warning = f"saves infrequently ({spacing}). Unless it is a cache, add to {place}: {option}"
     is_known = lines is not None and not any(key == "include" for key, *_ in lines)
     return LateSaving(KEYS, interval_s if is_known else None, warning)
 

@@ -54,8 +54,8 @@ def test_a_program_that_saves_late_has_its_own_interval(desk, capsys, keys, sett
     assert add(desk, capsys)[-1] == (late if loss else PLAIN)
 
 
-def test_the_inventory_can_change_the_interval_and_a_cache_has_none(desk, capsys):  # noqa: F811
-    desk.write({"news/compose.yml": f"services: {{web: {{{WEB}}}, cache: {{image: redis}}, db: {{image: redis, {DATA}}}}}"})
+def test_the_inventory_can_change_the_interval(desk, capsys):  # noqa: F811
+    desk.write({"news/compose.yml": f"services: {{web: {{{WEB}}}, db: {{image: redis, {DATA}}}}}"})
     assert "loses up to the last 61 min of the changed keys of db, and about" in judge(capsys)
     desk.keys('[apps.news.services.db]\ncommand = ["--appendonly", "yes"]')
     assert judge(capsys) == PLAIN

@@ -98,7 +98,7 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
     verdict = _describe_survival(app.name, proposal)
     if not _can_survive(app.name, proposal):
-        facts.append(verdict)
+        facts.append(verdict.removeprefix(f"! {app.name} "))
     elif reservation := verdict.partition(BEFORE_RESERVATIONS)[2]:
         facts.append(f"but {reservation}")
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
