@@ -75,6 +75,7 @@ class Code(enum.Enum):
     USES_DEVICE = "uses-device"
     ONE_COPY = "one-copy"
     COPY_UNDER_WAY = "copy-under-way"
+    TRIAL_NOT_COPIED = "trial-not-copied"
     VOLUME_LOW = "volume-low"
     VOLUME_FULL = "volume-full"
     LAYER_LARGE = "layer-large"
@@ -157,6 +158,7 @@ SENTENCES = {
     Code.USES_DEVICE: "it uses {}",
     Code.ONE_COPY: "one copy of its data",
     Code.COPY_UNDER_WAY: "{} gets one: {}",
+    Code.TRIAL_NOT_COPIED: "its writes during the trial of an update have no copy yet",
     Code.VOLUME_LOW: "volume {} is {} % full",
     Code.VOLUME_FULL: "volume {} is full",
     Code.LAYER_LARGE: "volume {} is running out of room on {}: {} has {} outside its mounts",

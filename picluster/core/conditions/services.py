@@ -69,6 +69,7 @@ FIXES = {
         "picluster services kept --restore {id}",
     ),
     Code.LAYER_NOT_KEPT: ('To reset them at each start, set disposable = ["/"] in [apps.{whole}]', ""),
+    Code.TRIAL_NOT_COPIED: ("They are copied when the new version has passed", ""),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
 """The advice and command for each reason why a service is unhealthy. All other reasons point to the service's log."""

@@ -18,9 +18,11 @@ OVERHEAD_BYTES = 30_000_000
 def build_copy_reasons(nodes: Sequence[str], state: Mapping[str, Any]) -> list[Reason]:
     """Return the reasons that say that an open volume has only one current copy, and how far the next copies have come.
 
-    They read `one copy of its data; pi2 gets one: 43 %`. There are none if another node could go on with the volume. `state`
-    is what the replicator tells of it (`picluster volumes --json`).
+    They read `one copy of its data; pi2 gets one: 43 %`. If another node could go on with the volume, the only reason is a
+    trial that has lasted longer than `keep`. `state` is what the replicator tells of it (`picluster volumes --json`).
     """
+    if state.get("lacks_trial"):
+        return [Reason(Code.TRIAL_NOT_COPIED)]
     if not state["open"] or len(nodes) == 1 or len(state["current"]) > 1:
         return []
     progress_by_node = {node: describe_sending(sending) for node, sending in state.get("sending", {}).items()}

@@ -4,7 +4,8 @@
     after it was closed         if it has everything, or is still receiving the rest
     if the storage has failed   if it was current when that last worked
 
-So a power cut loses at most `keep`, and an orderly stop nothing.
+So a power cut loses at most `keep`, and an orderly stop nothing. The writes of an update's trial do not count here: a copy
+stays current without them, so that the earlier version can take over. They count for its age, and never expire.
 """
 
 from __future__ import annotations
@@ -102,12 +103,12 @@ class CurrentCopies:
             if is_writing and not set(writer.current) <= set(current):
                 self._note_unrecorded_lag(is_lagging=True)
             return False
-        self._note_unrecorded_lag(is_lagging=False)
+        self._note_unrecorded_lag(is_lagging=self._turn.lacks_long_trial(current))
         return True
 
     def _note_unrecorded_lag(self, *, is_lagging: bool) -> None:
-        """Note with the data whether the voters still call a copy current that is not. If that copy takes over, it leaves
-        more than `keep` behind here, which must not expire."""
+        """Note with the data whether the voters call a copy current that lacks more than `keep`. If that copy takes over,
+        what it leaves behind here must not expire."""
         if is_lagging == (self._within_keep_from is not None):
             return
         files = self._node.files

@@ -99,6 +99,9 @@ class SnapshotStorage(Protocol):
         `name` and `other` are the names of the snapshots; "live" means the data in use.
         """
 
+    def measure_trial_s(self, volume: Volume) -> float | None:
+        """Return for how long the services have been writing to the subvolume of a trial, or None if they do not."""
+
     def lacks_data_before_trial(self, volume: Volume, name: str) -> bool:
         """Return whether the services write to the subvolume of a trial, and `live` has changes beyond the snapshot."""
 

@@ -63,6 +63,9 @@ class SnapshotRounds:
         self._flushed_ns = opened_ns
         self._unchanged = ("", NEVER_NS)
         """A snapshot, and when the data last seemed to equal it. This is only shown to people."""
+        self._is_on_trial = False
+        self._trial_seen_ns = NEVER_NS
+        """A snapshot that was taken until this time lacks the writes of a trial."""
         self._spool_base = ""
         """The copies may spool the latest snapshot as a difference to this one. If it is empty, they apply the snapshot."""
         self._snapshot_lock = threading.Lock()
@@ -87,7 +90,10 @@ class SnapshotRounds:
     def find_last_in_sync_ns(self, copy: PeerCopy) -> int:
         """Return when the copy last had all data."""
         name, unchanged_ns = self._unchanged
-        return max(copy.confirmed_ns, unchanged_ns) if copy.snapshot == name and not copy.problem else copy.confirmed_ns
+        is_unchanged = copy.snapshot == name and not copy.problem
+        in_sync_ns = max(copy.confirmed_ns, unchanged_ns) if is_unchanged else copy.confirmed_ns
+        began_ns = copy.trial_began_ns
+        return in_sync_ns if began_ns is None else min(in_sync_ns, began_ns)
 
     # ── between rounds ──────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -111,6 +117,7 @@ class SnapshotRounds:
         files = self._node.files
         with self._snapshot_lock:
             now_ns = self._node.now_ns()
+            self._follow_trial(now_ns)
             if self._turn.latest_snapshot and files.guess_change(self._volume, self._turn.latest_snapshot) is False:
                 self._unchanged = (self._turn.latest_snapshot, now_ns)
                 return
@@ -130,6 +137,18 @@ class SnapshotRounds:
         elif now_ns > max(self._latest_ns, self._flushed_ns) + UNWRITTEN_S * NS_PER_S:
             self._flushed_ns = now_ns
             files.flush(self._volume)
+
+    def _follow_trial(self, now_ns: int) -> None:
+        """Note in each copy that it lacks the writes of a trial, and start a round when that trial has ended."""
+        trial_s = self._node.files.measure_trial_s(self._volume)
+        if trial_s is not None:
+            self._trial_seen_ns = now_ns
+            for copy in self._turn.copies.values():
+                if copy.trial_began_ns is None:
+                    copy.trial_began_ns = now_ns - int(trial_s * NS_PER_S)
+        elif self._is_on_trial:
+            self._request_early_round()
+        self._is_on_trial = trial_s is not None
 
     def _request_early_round(self) -> None:
         """Wake the sending tasks, so that those whose last round succeeded start another now."""
@@ -278,6 +297,8 @@ class SnapshotRounds:
         copy.base = peer_holding.applied_snapshots[-1]
         copy.snapshot = name
         copy.confirmed_ns = taken_ns
+        if taken_ns > self._trial_seen_ns:
+            copy.trial_began_ns = None
 
     def _take_or_reuse_snapshot(self, started_ns: int) -> tuple[str, int]:
         """Return the name of an up-to-date snapshot, and until when it has everything. Nodes whose rounds start at about the
@@ -289,6 +310,7 @@ class SnapshotRounds:
         now_ns = self._node.now_ns()
         if self._turn.has_ended:
             raise VolumeError("it is no longer open here")
+        self._follow_trial(now_ns)
         # A snapshot from before this interval is not reused: its age would shorten the time for the next round.
         interval_ns = self._interval_ns
         is_recent = len(self._turn.copies) > 1 and started_ns - self._latest_ns <= min(

@@ -180,6 +180,7 @@ class Sender:
             "copies_s": {
                 peer: (now_ns - self._rounds.find_last_in_sync_ns(copy)) / NS_PER_S for peer, copy in copies if copy.snapshot
             },
+            "lacks_trial": self._turn.lacks_long_trial(self.writer.current),
             "sending": {peer: self._summarize_progress(progress) for peer, copy in copies if (progress := copy.progress)},
             "problems": {peer: copy.problem for peer, copy in copies if copy.problem},
         }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from picluster.core.measures import NS_PER_S
@@ -23,7 +24,10 @@ class PeerCopy:
 
     slow_rounds: SlowRounds
     confirmed_ns: int = NEVER_NS
-    """The copy has everything that was written until this time."""
+    """The copy has everything that was written until this time, except in a trial."""
+    trial_began_ns: int | None = None
+    """When a trial began whose writes the copy lacks. They are sent only after the trial has passed, so that a takeover
+    finds the data of the earlier version."""
     snapshot: str = ""
     """The copy's newest snapshot; empty until the first round has succeeded."""
     base: str = ""
@@ -87,6 +91,12 @@ class TurnState:
         """Return whether the transfer to a copy has made no progress for `STALL_S`, counted from `since_ns` at the
         earliest."""
         return self._node.now_ns() > max(copy.active_ns, since_ns) + STALL_S * NS_PER_S
+
+    def lacks_long_trial(self, peers: Collection[str]) -> bool:
+        """Return whether a takeover by one of these nodes would lose more than `keep`, because of a trial."""
+        allowed_ns = self._node.now_ns() - self._volume.copy_s * NS_PER_S
+        began_times_ns = (copy.trial_began_ns for peer, copy in self.copies.items() if peer in peers)
+        return any(began_ns is not None and began_ns < allowed_ns for began_ns in began_times_ns)
 
     def compute_expiry_ns(self, copy: PeerCopy) -> int:
         """Return when a copy has to be marked stale, so that the voters know it before the copy lacks more than `keep`."""

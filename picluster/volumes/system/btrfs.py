@@ -47,6 +47,7 @@ from picluster.volumes.rules.space_ranks import Concession, Rank, decide_concess
 from picluster.volumes.space.system.image import measure_space
 from picluster.volumes.space.system.preallocation import release_preallocated
 from picluster.volumes.system.btrfs_kernel import (
+    read_creation_s,
     read_transactions,
     read_uncommitted_bytes,
     read_unwritten,
@@ -341,10 +342,19 @@ class VolumeFiles:
             self._get_mount_point(volume) / other
         )
 
+    def measure_trial_s(self, volume: Volume) -> float | None:
+        """Return for how long the services have been writing to the subvolume of a trial instead of `live`, or None if they
+        do not. One of the two was created when the trial began."""
+        subvolumes = Path(volume.path), self._get_mount_point(volume) / "live"
+        with suppress(VolumeError, OSError):  # the volume may just be closed
+            if not Path.samefile(*subvolumes) and self.is_mounted(volume):
+                return max(0.0, time.time() - max(map(read_creation_s, subvolumes)))
+        return None
+
     def lacks_data_before_trial(self, volume: Volume, name: str) -> bool:
         """Return whether the services write to the subvolume of a trial, and `live` has changes beyond the snapshot."""
         top = self._get_mount_point(volume)
-        is_on_trial = not Path(volume.path).samefile(top / "live")
+        is_on_trial = self.measure_trial_s(volume) is not None
         return is_on_trial and read_transactions(top / "live").changed > read_transactions(top / name).changed
 
     def set_aside(self, volume: Volume, prefix: str = "") -> str:

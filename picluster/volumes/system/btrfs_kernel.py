@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.system.small_files import read_small
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import GET_SUBVOL_INFO, open_descriptor
@@ -22,8 +23,8 @@ SNAP_CREATE_V2 = 0x5000_9417
 FS_INFO = 0x8400_941F
 SUBVOL_RDONLY = 2
 SEND_NO_FILE_DATA = 1
-SUBVOLUME_INFO = struct.Struct("=Q272xQ56xQQ144x")
-"""`treeid`, `generation`, `ctransid` and `otransid` of struct btrfs_ioctl_get_subvol_info_args."""
+SUBVOLUME_INFO = struct.Struct("=Q272xQ56xQQ32xQI100x")
+"""`treeid`, `generation`, `ctransid`, `otransid` and `otime` of struct btrfs_ioctl_get_subvol_info_args."""
 SEND_ARGUMENTS = struct.Struct("=qQQQQ32x")
 """struct btrfs_ioctl_send_args. On 32-bit ARM the pointer is padded to eight bytes, so the layout is the same."""
 SEND = 0x4048_9426
@@ -75,7 +76,13 @@ def call_ioctl(path: Path, request: int, argument: bytes | int, action: str) -> 
 
 def read_transactions(subvolume: Path) -> Transactions:
     """Return the numbers of the transactions that last committed, last changed and created a subvolume."""
-    return Transactions(*_read_subvolume(subvolume)[1:])
+    return Transactions(*_read_subvolume(subvolume)[1:4])
+
+
+def read_creation_s(subvolume: Path) -> float:
+    """Return when a subvolume or snapshot was created, in seconds since 1970."""
+    seconds, nanoseconds = _read_subvolume(subvolume)[4:]
+    return seconds + nanoseconds / NS_PER_S
 
 
 def sync_file_system(path: Path) -> None:
@@ -172,5 +179,6 @@ def read_uncommitted_bytes(top: Path) -> int:
 
 
 def _read_subvolume(subvolume: Path) -> tuple[int, ...]:
-    """Return a subvolume's ID, and the transactions that last committed, last changed and created it."""
+    """Return a subvolume's ID, the transactions that last committed, last changed and created it, and its time of
+    creation."""
     return SUBVOLUME_INFO.unpack(call_ioctl(subvolume, GET_SUBVOL_INFO, bytes(SUBVOLUME_INFO.size), "read"))

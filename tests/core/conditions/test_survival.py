@@ -61,6 +61,11 @@ def test_one_copy_of_the_data_is_no_failover():
     )
 
 
+def test_a_trial_that_lasts_longer_than_keep_is_a_risk():
+    note = "its writes during the trial of an update have no copy yet"
+    assert said(reported("photos", pi3=(ServiceState.RUNNING, note))) == f"AT RISK photos: {note}."
+
+
 def test_a_service_that_runs_everywhere_needs_a_running_successor():
     stopped = reported("pihole", pi2=ServiceState.STOPPED, pi3=ServiceState.STOPPED)
     assert said(stopped) == "AT RISK If pi1 dies, pihole stops."

@@ -36,6 +36,7 @@ ANSWERS = {
     Code.OUTDATED: Answers(health="degraded", headline="AT RISK"),
     Code.ONE_COPY: Answers(headline="AT RISK"),
     Code.COPY_UNDER_WAY: Answers(headline="AT RISK"),
+    Code.TRIAL_NOT_COPIED: Answers(headline="AT RISK"),
     Code.UNREACHABLE: UNHEALTHY,
     Code.DAMAGE_FOUND: UNHEALTHY,
     Code.PORT_SILENT: UNHEALTHY,

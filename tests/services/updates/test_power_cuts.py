@@ -4,6 +4,7 @@ import fcntl
 import os
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -183,6 +184,24 @@ def test_a_replica_gets_nothing_that_a_running_database_writes_until_the_trial_h
     assert send() == second.start(2) == ("new" if succeeds else "old", "later")
     kept = {folder.name: (folder / "file").read_text() for folder in (first.place / "diary/kept").iterdir()}
     assert kept == ({"before-first": before[1]} if succeeds else {"update-first": "new"})
+
+
+@pytest.mark.parametrize("running", [(), RUNNING])
+@pytest.mark.parametrize("succeeds", [True, False])
+def test_the_replicator_knows_how_long_a_trial_has_lasted(first, running, succeeds):
+    time.sleep(0.2)  # so that the data is clearly older than the trial
+    began_s = time.time()
+    measured = [first.files.measure_trial_s(first.volume)]
+
+    def measure():
+        time.sleep(0.1)
+        assert 0.1 <= first.files.measure_trial_s(first.volume) <= time.time() - began_s + 0.02
+        measured.append("on trial")
+
+    first.update(succeeds=succeeds, running=running, meanwhile=measure)
+    measured.append(first.files.measure_trial_s(first.volume))
+    first.files.close(first.volume)
+    assert [*measured, first.files.measure_trial_s(first.volume)] == [None, "on trial", None, None]
 
 
 def test_a_node_that_has_missed_the_update_refuses_its_data_until_it_has_that_version(first, tmp_path, last):

@@ -35,7 +35,7 @@ class Disk:
         self.live, self.live_turn, self.kept, self.copies = None, 0, [], {}
         self.kept_prefixes = []
         self.is_turn_readable = True
-        self.is_on_trial = False
+        self.trial_s = None
         self.mounted, self.used_percent, self.noted = False, 0, Lineage()
         self.in_spool = ""
         """The one of `copies` that is not applied."""
@@ -94,8 +94,11 @@ class Disk:
             "update"
         )
 
+    def measure_trial_s(self, _volume):
+        return self.trial_s
+
     def lacks_data_before_trial(self, volume, name):
-        return self.is_on_trial and self.has_changes_since(volume, name)
+        return self.trial_s is not None and self.has_changes_since(volume, name)
 
     def size_mb(self, _volume):
         return 150

@@ -5,8 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.volume_status import build_copy_reasons
 from picluster.core.measures import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
+from picluster.volumes.rules.kept_names import WITHIN_KEEP
 from tests.volumes.daemon.house import Disk
 from tests.volumes.daemon.simulation import World
 
@@ -100,9 +103,60 @@ def test_the_data_from_before_a_trial_is_copied_at_once_although_the_volume_stay
     home = Home()
     home.play(300, write_every_s=1)
     assert not home.is_copied()
-    home.disks["pi1"].is_on_trial = True
+    home.disks["pi1"].trial_s = 0.0
     home.play(1)
     assert home.is_copied()
+
+
+def judge_copies(home):
+    """Return the age of the oldest copy, and the codes of what `ps` says about the copies."""
+    state = home.world.copies["pi1"].state(home.world.volume)
+    return max(state["copies_s"].values()), [reason.code for reason in build_copy_reasons(home.world.volume.nodes, state)]
+
+
+def play_trial(home, seconds):
+    home.disks["pi1"].trial_s = 0.0
+    home.play(1 + seconds)
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+@pytest.mark.parametrize(("seconds", "codes"), [(8, []), (11, [Code.TRIAL_NOT_COPIED]), (600, [Code.TRIAL_NOT_COPIED])])
+def test_a_copy_is_as_old_as_the_trial_whose_writes_it_lacks(nodes, seconds, codes):
+    home = Home(keep_s=10, nodes=nodes)
+    home.play(30, write_every_s=1)
+    play_trial(home, seconds)
+    assert judge_copies(home) == (seconds, codes)
+    assert len(home.world.sender.writer.current) == nodes, "the earlier version can still take over"
+
+
+@pytest.mark.parametrize("has_passed", [True, False])
+def test_a_copy_is_fresh_again_as_soon_as_a_trial_has_ended_and_its_data_has_arrived(has_passed):
+    home = Home(keep_s=60)
+    play_trial(home, 100)
+    home.disks["pi1"].trial_s = None
+    home.disks["pi1"].live += ["update"] * has_passed
+    home.world.sender._rounds._react_to_changes()
+    assert judge_copies(home) == (100, [Code.TRIAL_NOT_COPIED])
+    home.play(1)
+    assert judge_copies(home) == (0, [])
+
+
+@pytest.mark.parametrize(("is_copied", "prefix"), [(False, ""), (True, WITHIN_KEEP)])
+def test_the_writes_of_a_long_trial_never_expire_if_the_power_goes_before_they_are_copied(is_copied, prefix):
+    home = Home(keep_s=10)
+    world = home.world
+    play_trial(home, 30)
+    home.disks["pi1"].trial_s = None
+    home.write("update")
+    home.play(int(is_copied))
+    home.write("last")
+    world.last_seconds.add("last")
+    world.cut("pi1")
+    world.start("pi2")
+    world.boot("pi1")
+    world.work(is_calm=True)
+    world.work(is_calm=True)
+    assert home.disks["pi1"].kept_prefixes == [prefix]
 
 
 @pytest.mark.parametrize("seconds", range(10, 55, 5))
