@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from picluster.backup.job_dependencies import JobDependencies, Message
 from picluster.backup.migrations import count_listed_files
-from picluster.backup.places import DOWNLOAD_FOLDER
+from picluster.backup.places import DOWNLOAD_FOLDER, SET_ASIDE_PREFIX
 from picluster.backup.repository import TAG, build_forget_arguments
 from picluster.backup.versions import (
     BEFORE_RESTORE,
@@ -142,17 +142,24 @@ class BackupJob:
         try:
             return self._store_version(service, *arguments)
         except RepositoryFullError as error:
-            if self._dependencies.read_places().get(self.place, PlaceRecord()).damage:
+            if self._is_damaged():
                 raise
             try:
                 has_deleted = self.delete_old_versions()
                 if not has_deleted:
-                    self._dependencies.restic.run("prune", "--max-repack-size=0")  # what the interrupted backup has stored
+                    self._delete_unused_packs()
             except BackupError as cleanup_error:
                 raise RepositoryFullError(f"{error}. Nothing could be deleted there: {cleanup_error}") from cleanup_error
             if not has_deleted:
                 raise
         return self._store_or_make_room(service, *arguments)
+
+    def _is_damaged(self) -> bool:
+        return bool(self._dependencies.read_places().get(self.place, PlaceRecord()).damage)
+
+    def _delete_unused_packs(self) -> None:
+        """Give back the space of an interrupted backup. This needs no room."""
+        self._dependencies.restic.run("prune", "--max-repack-size=0")
 
     def _store_version(self, service: Service, *arguments: str, dumps: bool = True) -> BackupResult:
         """Run the dump commands if `dumps` is set, back up the service's volumes as a new version, and return its sizes and
@@ -293,14 +300,13 @@ class BackupJob:
             )  # restic's total grows while it finds files
             self._dependencies.emit(service.app_name, fraction_done)
 
-        exclusions = (f"--exclude={path}/{DOWNLOAD_FOLDER}" for path in paths)
         arguments = (
             "backup",
             f"--host={self.snapshot_host_of(service)}",
             f"--tag={TAG}",
             *(f"--tag={part.name}" for part in self._dependencies.parts(service)),
             *extra_arguments,
-            *exclusions,
+            *_list_exclusions(paths),
             f"--exclude={NUMBER_PREFIX}{number}",
             *paths,
             *self._dependencies.cluster_files,
@@ -408,13 +414,45 @@ class BackupJob:
             for key, service_snapshots in snapshots_by_key.items()
         }
 
+    def fits_in_repository(self, service: Service, *, urgent_bytes: float) -> bool:
+        """Return whether a version of the service's data would fit, without storing any. True if that cannot be told.
+
+        A version of at most `urgent_bytes` may use the room that is reserved for apps. The data is read only if its whole
+        size would not fit. Raises BackupError if the repository is out of reach.
+        """
+        restic = self._dependencies.restic
+        if (room_bytes := restic.measure_room(is_urgent=True)) is None:
+            return True
+        most_bytes = min(room_bytes, max(urgent_bytes, restic.measure_room(is_urgent=False) or 0))
+        if sum(self._dependencies.data.count_content(volume).bytes for volume in service.volumes) <= most_bytes:
+            return True
+        paths = [volume.path for volume in service.volumes]
+        arguments = (f"--host={self.snapshot_host_of(service)}", *_list_exclusions(paths), *paths)
+        try:
+            summary = restic.run("backup", "--dry-run", *arguments, *self._dependencies.cluster_files)[-1]
+        except FilesVanishedError as error:
+            summary = error.args[1]
+        except BackupError:
+            return True
+        return bool(summary.get("data_added_packed", summary.get("data_added", 0)) <= most_bytes)  # the first since 0.17
+
     def back_up_before_restore(self, service: Service) -> str:
         """Make a version of the data that a restore will replace, while the service is stopped.
 
-        Returns a message about the files that could not be read, or an empty string. Raises BackupError.
+        Returns a message about the files that could not be read, or an empty string. Raises BackupError. No old version is
+        deleted to make room, since the restore may want it.
         """
         try:
             self._store_version(service, f"--tag={BEFORE_RESTORE}", dumps=False)
         except IncompleteVersionError as error:
             return str(error)
+        except RepositoryFullError:
+            with suppress(BackupError):  # the next backup deletes them too
+                if not self._is_damaged():
+                    self._delete_unused_packs()
+            raise
         return ""
+
+
+def _list_exclusions(paths: Iterable[str]) -> list[str]:
+    return [f"--exclude={path}/{name}" for path in paths for name in (DOWNLOAD_FOLDER, f"{SET_ASIDE_PREFIX}*")]

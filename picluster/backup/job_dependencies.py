@@ -51,6 +51,9 @@ class Restic(Protocol):
     def write_sparse(self, version: str, path: str, files: Sequence[str], target: str) -> None:
         """Write these files from a version's directory `path` below `target`, with holes where they have zeros."""
 
+    def measure_room(self, *, is_urgent: bool) -> int | None:
+        """Return the bytes that a backup may add, or None if only the server knows."""
+
     def list_ids(self, kind: str) -> set[str]:
         """Return the IDs of the repository's `packs`, `snapshots` or `locks`.
 
@@ -105,7 +108,7 @@ class DataAccess(Protocol):
         """Return the mount points of the file systems that hold the service's uncopied volumes."""
 
     def count_content(self, volume: Volume) -> VolumeContent:
-        """Count the files in a volume and add up their sizes. The download of a restore is left out."""
+        """Count the files in a volume and add up their sizes. What backups leave out does not count."""
 
     def is_too_large(self, path: str, most_bytes: int) -> bool:
         """Return whether the files at a path, which have at most `most_bytes`, would exceed their whole file system if each
@@ -122,7 +125,10 @@ class DataAccess(Protocol):
         """Wait some minutes at most until `size` bytes are free at the path."""
 
     def clear(self, volume: Volume) -> None:
-        """Delete the volume's data. The restore marker and a download stay."""
+        """Delete the volume's data. The restore marker, a download and what restores have set aside stay."""
+
+    def set_aside(self, volumes: Collection[Volume]) -> str:
+        """Mark the volumes as being restored, and move their data into a new folder in each. Return that folder's name."""
 
     def mark_restoring(self, volumes: Iterable[Volume]) -> None:
         """Put the marker of an unfinished restore into these volumes, before anything in them changes."""

@@ -156,6 +156,7 @@ class RestoreVersion(VersionRequest):
     """Each pair is a path of the version, and the volume that gets it. An empty name leaves the path out."""
     folder: str | None = None
     any_version: bool = False
+    discards_current: bool = False
     then_start: bool = False
     identity: str = ""
     """That of the controller's command, if it has stopped the service already (`picluster.core.stop_owners`)."""
@@ -169,6 +170,8 @@ class RestoreVersion(VersionRequest):
             options.append(f"--to={self.folder}")
         if self.any_version:
             options.append("--any-version")
+        if self.discards_current:
+            options.append("--discard-current")
         if self.then_start:
             options.append("--then-start")
         if self.identity:

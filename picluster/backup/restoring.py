@@ -3,12 +3,16 @@
 Where there is room for both, the version is fetched beside the present data. Otherwise the present data has to go first,
 after both it and the version have been read back from the repository. The volumes are marked from before their first change
 until all of them are complete, so that half of a restore is never taken for data.
+
+The present data is backed up first. If the repository cannot take it, it is set aside in its volume. If that has no room
+either, only the owner can give it up.
 """
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 
 from picluster.backup.job import BackupJob
@@ -18,11 +22,13 @@ from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
-from picluster.errors import BackupError, DoesNotFitError
+from picluster.errors import BackupError, DoesNotFitError, RepositoryFullError
 
 BLOCK = 4_096
 ROOM_SHARE = 0.9
 """The share of the free space that a version may take beside the data. The file system and the service need some too."""
+SMALL_BACKUP_BYTES = 100_000_000
+"""The backup before a restore never expires. So a larger one takes the room of apps only if the data cannot be set aside."""
 
 
 @frozen_dataclass
@@ -37,6 +43,20 @@ class RestorePlan:
     """Whether the version fits beside the present data."""
     targets: Mapping[str, Volume] = field(default_factory=dict)
     """The volumes that get the data."""
+
+
+@frozen_dataclass
+class KeptData:
+    """What has become of the data that a restore replaces."""
+
+    unreadable: str = ""
+    """A message about the files that its backup lacks."""
+    undo: RestorePlan | None = None
+    """Brings it back from its backup, if it has to be deleted before the download."""
+    folder: str = ""
+    """The folder in each volume in which it was set aside, for lack of a backup."""
+    problem: str = ""
+    """Why there is no backup."""
 
 
 def choose_target_volumes(service: Service, version: Version, into: Mapping[str, str] | None = None) -> dict[str, Volume]:
@@ -91,6 +111,35 @@ class Restorer:
         if not plan.beside:
             self._require_fit_when_emptied(service, plan, "this version")
         return plan
+
+    def can_back_up_first(self, service: Service, plan: RestorePlan) -> bool:
+        """Return whether the repository has room for the present data. The service may run meanwhile.
+
+        Raises BackupError if it has none, and the data cannot be set aside either.
+        """
+        if self._job.fits_in_repository(service, urgent_bytes=SMALL_BACKUP_BYTES if plan.beside else math.inf):
+            return True
+        if not plan.beside:
+            raise _explain_unkept_data(service, f"{self._job.place} is too full")
+        return False
+
+    def keep_present_data(
+        self, service: Service, plan: RestorePlan, *, backs_up: bool, before_change: Callable[[], None] = lambda: None
+    ) -> KeptData:
+        """Back up the data of the stopped service, or else set it aside. If the version fits beside it, fetch that first."""
+        problem = f"{self._job.place} is too full"
+        if backs_up:
+            try:
+                unreadable = self._job.back_up_before_restore(service)
+                return KeptData(unreadable=unreadable, undo=None if plan.beside else self._plan_undo(service, plan))
+            except RepositoryFullError:
+                pass
+            except BackupError as error:
+                problem = str(error)
+        if not plan.beside:
+            raise _explain_unkept_data(service, problem)
+        before_change()
+        return KeptData(folder=self._data.set_aside(plan.targets.values()), problem=problem)
 
     def can_fetch_while_running(self, plan: RestorePlan) -> bool:
         """Return whether all downloads of the plan go outside of the volumes, so that the service may run meanwhile."""
@@ -147,7 +196,7 @@ class Restorer:
                 )
         self._data.unmark_restoring(plan.targets.values())
 
-    def plan_undo(self, service: Service, plan: RestorePlan) -> RestorePlan:
+    def _plan_undo(self, service: Service, plan: RestorePlan) -> RestorePlan:
         """Return the plan that brings the present data back from the version that `BackupJob.back_up_before_restore` has
         just made of it.
 
@@ -235,6 +284,13 @@ class Restorer:
             other_paths = [folder for folder in non_parents if not folder.startswith(f"{path}/")]
             filters = [f"--exclude={_escape_pattern(folder)}" for folder in (*sparse_files, *other_paths)]
         self._restic.restore(plan.version.id, target, *filters)
+
+
+def _explain_unkept_data(service: Service, problem: str) -> BackupError:
+    return BackupError(
+        f"nothing was restored, because the current data of {service.app_name} cannot be backed up ({problem}), and does "
+        "not fit beside the restored data. Make room, or give that data up: run picluster restore with --discard-current"
+    )
 
 
 def _escape_pattern(path: str) -> str:

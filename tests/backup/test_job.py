@@ -72,13 +72,13 @@ class Desk:
 
     def restore(self, version, into=None):
         plan = self.restoring.plan_restore(self.service, version, into)
+        backs_up = self.restoring.can_back_up_first(self.service, plan)
         if plan.beside:
             self.restoring.fetch(plan)
-        self.job.back_up_before_restore(self.service)
+        self.kept = self.restoring.keep_present_data(self.service, plan, backs_up=backs_up)
         if plan.beside:
             self.restoring.swap_in_version(self.service, plan)
         else:
-            self.restoring.plan_undo(self.service, plan)
             self.restoring.clear_volumes(plan)
             self.restoring.refill(self.service, plan)
         return plan

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.backup.commands.backup import describe_backup_list, summarise_listings
 from picluster.backup.commands.chosen_version import VersionChoice, select_version
-from picluster.backup.commands.restore import build_restore_question
+from picluster.backup.commands.restore import Destination, build_restore_question
 from picluster.backup.requests import read_backup_listing
 from picluster.backup.restoring import choose_target_volumes
 from picluster.backup.versions import COMPARED_S, Version, VolumeContent, find_protected_ids, flag_possible_loss
@@ -221,7 +221,7 @@ def test_a_loss_stays_marked_for_two_weeks_and_the_last_sound_version_stays():
 def test_the_question_says_that_a_version_is_from_before_a_restore():
     service = Service("home", "home.service", RunMode.ONCE, "web", volumes=(Volume("home", "/srv/home", ("pi1",)),))
     version = default([version_with(1e9, VolumeContent("/srv/home"), before_restore=True)])
-    assert "before a restore" in build_restore_question(service, version, "pi1", {})
+    assert "before a restore" in build_restore_question(service, version, "pi1", Destination(None, {}, any_version=False))
 
 
 @with_restic
@@ -234,7 +234,9 @@ def test_versions_outlast_a_rename_of_service_and_volume(desk):
     (out := desk.place / "out").mkdir()
     assert (name, desk.restoring.extract(version, str(out))) == ("home", 1)
     assert (out / desk.data.relative_to("/") / "note").read_text() == "years"
-    assert f"{desk.data} goes into {new}" in build_restore_question(desk.service, version, "pi1", {})
+    assert f"{desk.data} goes into {new}" in build_restore_question(
+        desk.service, version, "pi1", Destination(None, {}, any_version=False)
+    )
     desk.restore(version)
     assert (new / "note").read_text() == "years"
     everywhere = replace(desk.service, run=RunMode.EVERYWHERE)

@@ -17,7 +17,7 @@ from picluster.backup.commands.node_agent import (
     start_volume_empty,
 )
 from picluster.backup.commands.on_node import NodeBackups, print_progress
-from picluster.backup.restoring import RestorePlan, choose_target_volumes
+from picluster.backup.restoring import KeptData, RestorePlan, choose_target_volumes
 from picluster.backup.versions import Version
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.services import Service
@@ -40,13 +40,21 @@ class DataReplacement:
     """One restore that replaces a service's data. The caller has locked the volumes. Every method raises PiclusterError."""
 
     def __init__(
-        self, node: NodeBackups, service: Service, version: Version, into: Mapping[str, str], identity: str = ""
+        self,
+        node: NodeBackups,
+        service: Service,
+        version: Version,
+        into: Mapping[str, str],
+        identity: str = "",
+        *,
+        discards_current: bool = False,
     ) -> None:
         """`identity` is that of a controller's command which has stopped the service for this restore."""
         self._node = node
         self._service = service
         self._version = version
         self._into = into
+        self._discards_current = discards_current
         self._targets = choose_target_volumes(service, version, into)
         self._agent = LocalAgent()
         self._agent.identity = identity or self._agent.identity
@@ -60,7 +68,7 @@ class DataReplacement:
         """Whether `recover` held the service back on this node; then it may do so on others."""
 
     def carry_out(self, *, then_start: bool) -> tuple[bool, str]:
-        """Stop the services that use the data, back it up, replace it by the version, and start them again. After a failure
+        """Stop the services that use the data, keep it, replace it by the version, and start them again. After a failure
         they are started too, and PiclusterError is raised; half restored data then keeps them from running.
 
         Returns whether all that should run does run, and a sentence for the user. A service that the user has stopped stays
@@ -107,7 +115,7 @@ class DataReplacement:
         return all_running, f"{'✓' if all_running else '✗'} {success_text}, and {state_text}.{undo_note}"
 
     def _replace_data(self) -> str:
-        """Download the version, stop the services, back up the present data, and put the version in its place. If there is
+        """Download the version, stop the services, keep the present data, and put the version in its place. If there is
         no room for both, the download comes last, after the volumes have been emptied.
 
         Returns a sentence about the replaced data, after a space: how to get it back, or what of it could not be read. It is
@@ -123,7 +131,10 @@ class DataReplacement:
             if node.data.has_unfinished_restore(volume) and volume not in self._targets.values():
                 raise BackupError(f"a restore of {volume.path} is unfinished, and this backup has no data for it")
         node.restoring.discard_downloads(self._targets.values(), in_use=not self._is_stopped)
+        earlier_folder = node.data.finish_setting_aside(service.volumes) if self._is_stopped else ""
         plan = node.restoring.plan_restore(service, self._version, self._into)
+        print_progress("checking whether its current data fits in the backup")
+        backs_up = not self._has_data_worth_keeping() or node.restoring.can_back_up_first(service, plan)
         if not plan.beside:
             require_current_copies(service)
             print_progress(
@@ -135,22 +146,19 @@ class DataReplacement:
             print_progress(f"fetching {service.app_name} from {describe_version(self._version)}")
             node.restoring.fetch(plan)
         self._stop_users_and_open_volumes()
-        keeps_present_data = self._has_data_worth_keeping()
-        unreadable_note = ""
-        if keeps_present_data:
-            print_progress("backing up its current data")
-            unreadable_note = node.job.back_up_before_restore(service)
         replaced_keys = self._read_layer_keys()
+        kept = KeptData(folder=earlier_folder) if earlier_folder else None
+        if self._has_data_worth_keeping():
+            print_progress("backing up its current data" if backs_up else "setting its current data aside")
+            kept = node.restoring.keep_present_data(service, plan, backs_up=backs_up, before_change=self._require_lease)
         self._require_lease()
         if plan.beside:
             node.restoring.swap_in_version(service, plan)
         else:
-            self._empty_and_refill(plan, node.restoring.plan_undo(service, plan) if keeps_present_data else None)
+            self._empty_and_refill(plan, kept.undo if kept else None)
         self._fit_layers(replaced_keys)
         self._require_lease()
-        if unreadable_note:
-            return f" In its previous data, {unreadable_note}."
-        return f" To undo it, run picluster restore {service.app_name} again." if keeps_present_data else ""
+        return _describe_kept_data(service, kept) if kept else ""
 
     def _require_lease(self) -> None:
         """Nodes that have lost contact with this one end the stop, and start the service on their own copy."""
@@ -176,7 +184,9 @@ class DataReplacement:
                 self.layer_notes.append(f"{problem}. To restore them: picluster services kept {self._service.app_name}")
 
     def _has_data_worth_keeping(self) -> bool:
-        """Return whether a target volume has files that are not from an unfinished restore, and so deserve a backup."""
+        """Return whether a target volume has files that are not from an unfinished restore, and that the owner wants."""
+        if self._discards_current:
+            return False
         data = self._node.data
         complete_volumes = [volume for volume in self._targets.values() if not data.has_unfinished_restore(volume)]
         return any(data.count_content(volume).files for volume in complete_volumes)
@@ -233,6 +243,21 @@ class DataReplacement:
                     raise BackupError(f"{failure}. The data of {service.app_name} is unchanged")
                 return
         raise BackupError(failure)
+
+
+def _describe_kept_data(service: Service, kept: KeptData) -> str:
+    app = service.app_name
+    if kept.folder:
+        reason = f" ({kept.problem})" if kept.problem else ""
+        return (
+            f"\n! Its previous data is in no backup{reason}. It stays in {kept.folder} in its volume until you restore or "
+            f"delete it: picluster services kept {app}"
+        )
+    return (
+        f" In its previous data, {kept.unreadable}."
+        if kept.unreadable
+        else f" To undo it, run picluster restore {app} again."
+    )
 
 
 def describe_restored_service(view: ServiceView) -> str:

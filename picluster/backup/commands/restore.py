@@ -7,8 +7,9 @@
     picluster restore wiki --from notes         restore a version from before the service was renamed
 
 It asks before it replaces anything. The service keeps running during the download. Then it stops, its current
-data is backed up, and it starts with the restored data. If the volume is a mirror or lacks room for both copies, the service
-stops before the download. If the newest backup is incomplete or much smaller than earlier ones, choose one with --id.
+data is backed up, and it starts with the restored data. Current data that does not fit in the backup is set aside in its
+volume. If the volume is a mirror or lacks room for both copies, the service stops before the download. If the newest backup
+is incomplete or much smaller than earlier ones, choose one with --id.
 See docs/guides/backup.md.
 
 Exit code 0: done; 1: the data was restored, but the service is not running; 2: the data was not restored.
@@ -58,7 +59,9 @@ def _parse_path_and_volume(argument: str) -> tuple[str, str]:
 
 
 class RestoreOptions(VersionOptions):
-    to: str | None = option("--to", metavar="DIR", help="only extract the files into this directory on the node")
+    to: str | None = option(
+        "--to", metavar="DIR", exclusive="current", help="only extract the files into this directory on the node"
+    )
     source: str | None = option(
         "--from", metavar="NAME", help="use the backups made under this name (default: the service's own)"
     )
@@ -69,6 +72,9 @@ class RestoreOptions(VersionOptions):
         help="restore this path of the backup into this volume, if volumes were renamed; PATH= skips the path",
     )
     any_version: bool = flag("--any-version", help="restore even if a newer version of the service wrote the data")
+    discard_current: bool = flag(
+        "--discard-current", exclusive="current", help="permanently delete the current data instead of backing it up"
+    )
     yes: bool = flag("-y", "--yes", help="do not ask for confirmation")
     then_start: bool = flag("--then-start", help="")
     identity: str = option("--identity", default="", metavar="ID", help="")
@@ -84,6 +90,8 @@ class Destination:
     """The volumes for those paths of the version that were renamed."""
     any_version: bool
     """Whether the service may get data that a later version of it has written."""
+    discards_current: bool = False
+    """Whether the owner gives up the data that is replaced."""
 
 
 def run(options: RestoreOptions) -> int:
@@ -91,7 +99,7 @@ def run(options: RestoreOptions) -> int:
     if options.to and not options.to.startswith("/"):
         raise BackupError(f"--to {options.to} is not an absolute path. Use a path such as /var/tmp/{options.service}")
     choice = VersionChoice(options.service, options.at_s, options.id, options.source, options.node, options.also)
-    destination = Destination(options.to, dict(options.into), options.any_version)
+    destination = Destination(options.to, dict(options.into), options.any_version, options.discard_current)
     if options.here:
         return restore_here(
             choice,
@@ -129,10 +137,11 @@ def restore_over_ssh(
             into=tuple(destination.volumes.items()),
             folder=destination.folder,
             any_version=destination.any_version,
+            discards_current=destination.discards_current,
         )
         if service is None:
             report = data_nodes.ask_node(request, node_name)
-        elif confirm(build_restore_question(service, version, node_name, dict(destination.volumes)), yes=yes):
+        elif confirm(build_restore_question(service, version, node_name, destination), yes=yes):
             report = restore_on_node(data_nodes, service, node_name, request, listings)
         else:
             show_message("nothing was done")
@@ -202,16 +211,16 @@ def hold_service_on_node(
         yield identity, not view.stopped
 
 
-def build_restore_question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:
-    """Return the question that asks the user to confirm the replacement of a service's data. Raises DoesNotFitError.
-
-    `into` maps paths of the version to the names of the volumes that get them; an empty name leaves a path out.
-    """
+def build_restore_question(service: Service, version: Version, node: str, destination: Destination) -> str:
+    """Return the question that asks the user to confirm the replacement of a service's data. Raises DoesNotFitError."""
+    fate = "Any readable data is backed up or set aside first"
+    if destination.discards_current:
+        fate = "Its current data is permanently deleted"
     whose = "the backup" if version.service == service.name else f"the backup of {version.service}"
     return (
         f"Replace the data of {service.app_name} on {node} with {whose} from "
-        f"{describe_version(version)}?{describe_paths(service, version, into)} It will be stopped during the "
-        "restore. Any readable data is backed up first."
+        f"{describe_version(version)}?{describe_paths(service, version, destination.volumes)} It will be stopped during the "
+        f"restore. {fate}."
     )
 
 
@@ -260,10 +269,10 @@ def restore_here(
         raise BackupError(f"{service.app_name} is not running here, so its data is in use elsewhere. See picluster services")
     version = select_version(versions, choice, former_names, replaces=True)
     other_version_note = node.stamps.check_restore(service, version, is_agreed=destination.any_version)
-    if not confirm(build_restore_question(service, version, node.name, into), yes=yes):
+    if not confirm(build_restore_question(service, version, node.name, destination), yes=yes):
         return 0
     with node.data.lock_volumes(service):
-        replacement = DataReplacement(node, service, version, into, identity)
+        replacement = DataReplacement(node, service, version, into, identity, discards_current=destination.discards_current)
         is_well, message = replacement.carry_out(then_start=then_start)
     message += describe_paths(service, version, into) + other_version_note
     message += "".join(f"\n! {note}" for note in replacement.layer_notes)

@@ -23,7 +23,7 @@ from typing import IO, Any
 from picluster.backup.places import CACHE, PASSWORD
 from picluster.backup.repository import ANSWER_S, SFTP, Repository, explain_restic_error
 from picluster.backup.system import durable_sftp, sparse_files
-from picluster.backup.system.repository_space import SpaceGuard, delete_partial_packs, measure_local_room
+from picluster.backup.system.repository_space import SpaceGuard, delete_partial_packs, measure_local_room, measure_room
 from picluster.backup.versions import BEFORE_RESTORE
 from picluster.core.portable.processes import Process, capture, start, wait_for_exit
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
@@ -141,6 +141,10 @@ class Restic:
             except OSError as error:
                 raise BackupError(f"{error.filename or target} cannot be written: {error.strerror}") from error
 
+    def measure_room(self, *, is_urgent: bool) -> int | None:
+        """Return the bytes that a backup may add, or None if only the server knows."""
+        return measure_room(self._find_repository(), is_urgent=is_urgent)
+
     def list_ids(self, kind: str) -> set[str]:
         """Return the IDs of the repository's `packs`, `snapshots` or `locks`."""
         with self._start_process(("list", kind)) as output:
@@ -255,7 +259,8 @@ class Restic:
         """
         repository = self._find_repository()
         # A backup with a time limit has paused its service, and adds only the last changes.
-        guard = _guard_space(repository, arguments) if arguments[0] == "backup" and not most_s else None
+        adds_data = arguments[0] == "backup" and not most_s and "--dry-run" not in arguments
+        guard = _guard_space(repository, arguments) if adds_data else None
         only_reads = arguments[0] in READ_ONLY_COMMANDS
         options = [*repository.options, "--no-lock"] if only_reads else [*map(_sync_uploads, repository.options)]
         command = ["restic", "--json", *options, self._choose_cache_option(), *arguments]

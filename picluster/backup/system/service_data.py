@@ -14,10 +14,11 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import count
 from pathlib import Path
 
 from picluster.agent.system.service_processes import ServiceProcesses
-from picluster.backup.places import CACHE, DOWNLOAD_FOLDER
+from picluster.backup.places import CACHE, DOWNLOAD_FOLDER, SET_ASIDE_PREFIX
 from picluster.backup.system.service_freezer import freeze_service
 from picluster.backup.versions import VolumeContent
 from picluster.core.model.backup import RESTORING_MARKER
@@ -36,6 +37,8 @@ SNAPSHOT = "backup"
 DUMP_TIMEOUT_S = 3_600.0
 ROOM_TIMEOUT_S = 180.0
 """The longest wait for free space. btrfs frees deleted files only some time after their last snapshot has gone."""
+SETTING_ASIDE = f"{SET_ASIDE_PREFIX}unfinished"
+"""The name of the folder until it has all of the data. Meanwhile the rest must not be taken for half of a restore."""
 _run = partial(run, kind=BackupError)
 
 
@@ -118,12 +121,14 @@ class ServiceData:
         return tuple(str(_find_mount_point(volume.path)) for volume in service.volumes if not volume.is_copied)
 
     def count_content(self, volume: Volume) -> VolumeContent:
-        """Count the files in a volume and add up their sizes. The download of a restore is left out."""
+        """Count the files in a volume and add up their sizes. What backups leave out does not count."""
         files = 0
         size = 0
         for directory, folders, names in os.walk(volume.path):
             if DOWNLOAD_FOLDER in folders:
                 folders.remove(DOWNLOAD_FOLDER)
+            if directory == volume.path:
+                folders[:] = [name for name in folders if not name.startswith(SET_ASIDE_PREFIX)]
             for name in names:
                 with suppress(OSError):
                     size += os.lstat(os.path.join(directory, name)).st_size  # noqa: PTH118  there may be a million
@@ -208,6 +213,7 @@ class ServiceData:
         """
         usage = shutil.disk_usage(volumes[0].path)
         set_aside_folders = [self._place / volume.name / "kept" for volume in volumes if volume.copy_s]
+        set_aside_folders += [folder for volume in volumes for folder in _list_set_aside(volume)]
         freed_bytes = min(usage.used, sum(_measure_disk_usage(volume.path) for volume in volumes))
         return usage.free + max(
             0, freed_bytes - sum(_measure_disk_usage(str(path)) for path in set_aside_folders if path.exists())
@@ -262,13 +268,45 @@ class ServiceData:
         return str(path / DOWNLOAD_FOLDER)
 
     def clear(self, volume: Volume) -> None:
-        """Delete the volume's data. The restore marker and a download stay."""
+        """Delete the volume's data. The restore marker, a download and what restores have set aside stay."""
         with _translate_write_errors(volume.path):
             swap.empty_folder(_run, Path(volume.path), self._list_paths_to_keep(volume))
 
+    def set_aside(self, volumes: Collection[Volume]) -> str:
+        """Mark the volumes as being restored, and move their data into a new folder in each. Return that folder's name.
+
+        It takes no room. After an interruption, `finish_setting_aside` has to come before any other change.
+        """
+        for volume in volumes:
+            with _translate_write_errors(folder := Path(volume.path, SETTING_ASIDE)):
+                if folder.is_symlink():
+                    folder.unlink()
+                folder.mkdir(mode=0o700, exist_ok=True)
+        self.mark_restoring(volumes)
+        return self.finish_setting_aside(volumes)
+
+    def finish_setting_aside(self, volumes: Collection[Volume]) -> str:
+        """Complete `set_aside` where it has begun, and return the folder's name. It is empty if there was nothing to do."""
+        begun = [
+            volume
+            for volume in volumes
+            if self.has_unfinished_restore(volume) and Path(volume.path, SETTING_ASIDE) in _list_set_aside(volume)
+        ]
+        names = (
+            SET_ASIDE_PREFIX + time.strftime("%Y-%m-%d-%H%M%S", time.localtime(time.time() + late_s)) for late_s in count()
+        )
+        name = next(name for name in names if not any(os.path.lexists(f"{volume.path}/{name}") for volume in begun))
+        for volume in begun:
+            with _translate_write_errors(top := Path(volume.path)):
+                swap.empty_folder(_run, top, self._list_paths_to_keep(volume), keep_in=top / SETTING_ASIDE)
+                swap.sync_file_system(_run, top)
+                (top / SETTING_ASIDE).rename(top / name)
+                swap.sync_file_system(_run, top)
+        return name if begun else ""
+
     def _list_paths_to_keep(self, volume: Volume) -> tuple[Path, ...]:
-        """Return the restore marker and the download directory, which stay when the volume's data is deleted."""
-        return Path(volume.path, RESTORING_MARKER), Path(self.choose_download_directory(volume))
+        """Return what stays when the volume's data is replaced."""
+        return Path(volume.path, RESTORING_MARKER), Path(self.choose_download_directory(volume)), *_list_set_aside(volume)
 
     def recreate_directory(self, path: str) -> str:
         self.remove(path)
@@ -334,6 +372,13 @@ def _translate_write_errors(path: str | Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise BackupError(f"{error.filename or path} cannot be written: {error.strerror}") from error
+
+
+def _list_set_aside(volume: Volume) -> list[Path]:
+    """Return the folders with data that restores have set aside. A link that a service has put there is none."""
+    with _translate_write_errors(volume.path):
+        entries = [entry for entry in Path(volume.path).iterdir() if entry.name.startswith(SET_ASIDE_PREFIX)]
+        return [entry for entry in entries if entry.is_dir() and not entry.is_symlink()]
 
 
 def _find_mount_point(path: str) -> Path:
