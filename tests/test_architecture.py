@@ -80,6 +80,7 @@ OTHERS = {
     "monitoring/history": {"time"},
     "services/install/seed_archives": {"pathlib", "sys"},
     "services/install/service_files": {"pathlib"},
+    "services/outgoing/folder_filter": {"os", "pathlib"},
     "volumes/daemon/scheduler": {"threading", "time"},
     "volumes/daemon/entry": {"pathlib", "select", "sys", "threading", "time"},
     "sites/acme/daemon/entry": {"os", "pathlib", "sys", "time"},

@@ -123,6 +123,8 @@ class AppSource:
     late_savings: tuple[tuple[str, LateSaving], ...] = ()
     """What its programs hold in memory, by their services in the Compose file."""
     builds: tuple[Build, ...] = ()
+    secret_files: tuple[str, ...] = ()
+    """The absolute paths of the files that its Compose file declares as secrets."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""

@@ -34,6 +34,8 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets
 from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.exec_in_container import build_node_ssh_command
+from picluster.services.outgoing.folder_filter import find_private_files
+from picluster.services.outgoing.private_files import describe_held_back
 from picluster.services.volume_data.incoming_data import MakeRoom, StageArchive
 
 REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
@@ -72,6 +74,11 @@ def run(options: CopyOptions) -> int:
         if options.yes or not has_keyboard() or not confirm(f"{risk}. Have you stopped it?", yes=options.yes):
             raise PiclusterError(f"{risk}. Run docker compose stop on the old machine, then add --stopped") from error
         old_folders = _find_old_folders(machine, app, folder, asks_docker=False)
+    private = find_private_files(path, apps_of(inventory).values())
+    old_folders = {
+        data_folder: machine.hold_back(old_folder, Path(app.folder, data_folder.origin), private)
+        for data_folder, old_folder in old_folders.items()
+    }
     volumes = {volume.name: volume for service in services for volume in service.mounted_volumes}
     target_volumes = {volumes[data_folder.volume] for data_folder in old_folders}
     if (
@@ -86,7 +93,8 @@ def run(options: CopyOptions) -> int:
         *(
             f"{old_folder.path}  {format_size(old_folder.size_bytes)}  → {volume.path}/{data_folder.path}"
             for data_folder, old_folder in old_folders.items()
-        )
+        ),
+        *(line for old_folder in old_folders.values() for line in describe_held_back(old_folder.path, old_folder.held_back)),
     )
     if options.dry_run:
         return 0
@@ -186,7 +194,7 @@ def _stage_folders(volume: Volume, machine: OldMachine, folders: Collection[Meas
         raise ProvisionError(f"{problem}. {advise_on_room(volume)}")
     progress = CopyProgress(total_bytes)
     for number, folder in enumerate(folders):
-        with closing(machine.stream_archive(folder.path)) as pieces:
+        with closing(machine.stream_archive(folder.path, folder.held_back)) as pieces:
             send(shell, StageArchive(volume, number, progress.count_pieces(pieces)))
 
 

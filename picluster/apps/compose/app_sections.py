@@ -550,6 +550,7 @@ def _build_app_source(
         disposable=draft.disposable,
         late_savings=tuple(list_late_savings(project, imported, overrides)),
         builds=imported.builds,
+        secret_files=imported.secret_files,
     )
 
 

@@ -93,6 +93,8 @@ class ConvertedProject:
     builds: tuple[Build, ...]
     stopped: tuple[str, ...]
     """The services of the Compose file that have no replicas, and are therefore not among `names`."""
+    secret_files: tuple[str, ...]
+    """The absolute paths of the files under `secrets`."""
 
 
 def convert_document(
@@ -157,6 +159,7 @@ def convert_document(
         frozenset(stack.data_sources),
         builds,
         stopped,
+        tuple(files.locate_source(secret.file) for secret in stack.declared_files["secrets"].values() if secret.file),
     )
 
 

@@ -12,15 +12,19 @@ import hashlib
 import json
 import re
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import field
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.texts.amounts import join_first_few
 from picluster.errors import PiclusterError
 from picluster.inventory.images.builds import Build
 from picluster.services.build_source.dockerfile import Dockerfile
+from picluster.services.outgoing.private_files import Kind, describe_held_back
 
 BY_PRODUCTS = re.compile(r"(?:^|/)(\.git|__pycache__|\.DS_Store|Thumbs\.db)(?:/|$)")
 """They differ between copies of one source. They are sent, as with Docker, but count only if the Dockerfile names them."""
+VARIABLES_FILE = re.compile(r"(?:\.env|(?:^|/)\.env\.(?!example|sample|template|dist)[^/]+)$")
 MEANINGFUL_BITS = stat.S_IXUSR | stat.S_IROTH
 """The others depend on the umask."""
 
@@ -60,6 +64,18 @@ class Source:
     digest: str
     """Compare it with `is_same_input`."""
     is_whole_context: bool
+    held_back: Mapping[str, Kind] = field(default_factory=dict, hash=False)
+    """What the Dockerfile would use too, but no image may have."""
+
+    def describe_secrets(self) -> Iterator[str]:
+        """Yield lines for the plan: which files stay out of the image, and which files of variables may get into it."""
+        yield from describe_held_back(self.build.context, self.held_back)
+        files = (entry.path for entry in self.entries if entry.kind is EntryKind.FILE and entry.size)
+        if paths := [path for path in files if VARIABLES_FILE.search(path)]:
+            yield (
+                f"sent from {self.build.context}, as by Docker: {join_first_few(paths)} (to keep passwords out of the "
+                "image, use .dockerignore)"
+            )
 
 
 def compute_digest(build: Build, dockerfile: Dockerfile, entries: Sequence[Entry], *, has_modes: bool) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.conditions.previous_release import says_path_is_missing
@@ -24,6 +25,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import apps_of
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
@@ -36,6 +38,8 @@ from picluster.services.files.system.downloads import choose_owners, open_spool
 from picluster.services.files.system.packing import PIECE_BYTES, Tree, list_tree, pack_tree
 from picluster.services.files.system.unpacking import unpack_tree
 from picluster.services.orders.control import get_service_view
+from picluster.services.outgoing.folder_filter import FolderFilter, find_private_files
+from picluster.services.outgoing.private_files import PrivateFiles
 
 CONTAINER_PATH = re.compile(r"(\w[\w.-]+(?:/[\w.-]+)?):(.*)", re.DOTALL)
 """The form APP:PATH. A name needs two characters, since one letter before the colon is a drive of Windows."""
@@ -71,8 +75,10 @@ def run(options: CopyFilesOptions) -> int:
             raise PiclusterError(f"{name} runs on several Pis, and the input can be read only once. Copy a folder instead")
         try:
             if order.is_upload:
+                private = find_private_files(path, apps_of(inventory).values())
+                tree = list_upload(options.source, private, follow_link=options.follow_link) if order.is_one_tree else Tree()
                 for node in nodes:
-                    _upload(session, node, CopyRequest(order, access.is_running), options)
+                    _upload(session, node, CopyRequest(order, access.is_running), tree, options)
             else:
                 _download(session, nodes[0], CopyRequest(order, access.is_running), options)
         except (OSError, tarfile.TarError) as error:
@@ -109,12 +115,18 @@ def parse_copy_order(options: CopyFilesOptions) -> tuple[str, CopyOrder]:
     )
 
 
-def _upload(session: Session, node: Node, request: CopyRequest, options: CopyFilesOptions) -> None:
+def list_upload(source: str, private: PrivateFiles, *, follow_link: bool) -> Tree:
+    """List the local source, and print what is left out of it. Raises PiclusterError if it belongs to a cluster."""
+    folder = FolderFilter(Path(source), private)
+    tree = list_tree(source, follow_link=follow_link, holds_back=folder.holds_back)
+    for line in filter(None, (tree.describe_left_out(), *folder.describe())):
+        show_message(line)
+    return tree
+
+
+def _upload(session: Session, node: Node, request: CopyRequest, tree: Tree, options: CopyFilesOptions) -> None:
     """Copy the local source into the container on this node, and print the result. A dry run only prints the size."""
     order = request.order
-    tree = list_tree(options.source, follow_link=options.follow_link) if order.is_one_tree else Tree()
-    if tree.left_out:
-        show_message(tree.describe_left_out())
     amount = format_size(tree.size_bytes) if order.is_one_tree else "the input"
     if options.dry_run:
         show_lines(f"this would copy {amount} to {options.destination} on {node.name}")

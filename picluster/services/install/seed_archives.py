@@ -15,6 +15,8 @@ from picluster.core.measures import MEGABYTE
 from picluster.core.portable.node_files import is_executable
 from picluster.errors import PiclusterError
 from picluster.runtime.places import READ_ONLY_SEED
+from picluster.services.outgoing.folder_filter import FolderFilter
+from picluster.services.outgoing.private_files import PrivateFiles
 
 # A folder above these limits is taken for data. Each version of an app has its seeds, also in the record of its update.
 MOST_FILES = 2_000
@@ -31,11 +33,11 @@ FIRST_USER = 1_000
 """The ID of a Pi's first user, who gets the files that come from a system other than Linux."""
 
 
-def pack_seed_archive(source: Path, *, read_only: bool) -> bytes:
+def pack_seed_archive(source: Path, *, read_only: bool, private: PrivateFiles | None = None) -> bytes:
     """Return a reproducible tar.gz of the file or folder under the name `seed`, or no bytes if it is missing, an empty
     folder, or has the file `NOT_BROUGHT`. `read_only` is noted in the archive's header, and changes no file's mode.
 
-    Raises PiclusterError if it is too large or cannot be read.
+    Raises PiclusterError if it is too large, cannot be read, or belongs to a cluster.
     """
     buffer = io.BytesIO()
     size = 0
@@ -44,10 +46,11 @@ def pack_seed_archive(source: Path, *, read_only: bool) -> bytes:
             return b""
         headers = {READ_ONLY_SEED: "yes"} if read_only else {}
         with tarfile.open(fileobj=buffer, mode="w", pax_headers=headers) as archive:
-            for number, file in enumerate(_walk_tree(top := source.resolve())):
+            folder = FolderFilter(source, private or PrivateFiles())
+            for number, file in enumerate(folder.walk()):
                 if number > MOST_FILES or (size := size + file.lstat().st_size) > MOST_BYTES:
                     raise PiclusterError(f"it exceeds {MOST_FILES:,} files or {MOST_BYTES // MEGABYTE} MB")
-                _add_to_archive(archive, file, Path("seed", file.relative_to(top)).as_posix())
+                _add_to_archive(archive, file, Path("seed", file.relative_to(folder.top)).as_posix())
     except OSError as error:
         raise PiclusterError(f"{error.filename} cannot be read ({error.strerror})") from error
     packed = gzip.compress(buffer.getvalue(), 6, mtime=0)

@@ -25,16 +25,11 @@ from picluster.provision.secrets import Secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.services.containers.private_values import has_hidden_values
 from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.outgoing.folder_filter import find_private_files
+from picluster.services.outgoing.private_files import OWN_SECRETS
 
 Value = TypeVar("Value")
 
-OWN_SECRETS = frozenset(
-    {
-        *("cluster.key", "controller", "controller.pub", "hosts", "known_hosts", "lock", "history.jsonl", "volumes.pem"),
-        *("backup", "authority", "sites", "registries", "notify.json", "had-data", "applied.json"),
-    }
-)
-"""picluster's own secrets, which no service may get: each helps to control the cluster."""
 OWN_PLACES = ("/etc/picluster/", "/opt/picluster", "/var/lib/picluster/", "/etc/systemd/system/picluster")
 
 
@@ -123,15 +118,17 @@ def _read_with_mistakes(
         for _, name in service.certificates:
             if (secrets.directory / name).exists():
                 secret_contents |= try_read(service, "certificates", name, lambda source: _read_secret(secrets, source))
-    files |= dict(_pack_seeds(inventory, path.parent, warn))
+    files |= dict(_pack_seeds(inventory, path, warn))
     return ServiceFiles({**fallback.files, **files}, {**fallback.secrets, **secret_contents}), mistakes
 
 
-def _pack_seeds(inventory: Inventory, folder: Path, warn: Callable[[str], None]) -> Iterator[tuple[str, SourceFile]]:
+def _pack_seeds(inventory: Inventory, path: Path, warn: Callable[[str], None]) -> Iterator[tuple[str, SourceFile]]:
     """Yield the name and archive of each seed. One that cannot be packed is skipped, with a warning unless it is data."""
+    folder = path.parent
+    private = find_private_files(path, apps_of(inventory).values())
     for name, seed in {seed_name(seed): seed for service in inventory.services for seed in service.seeds}.items():
         try:
-            yield name, SourceFile(pack_seed_archive(folder / seed.source, read_only=seed.read_only), 0o600)
+            yield name, SourceFile(pack_seed_archive(folder / seed.source, read_only=seed.read_only, private=private), 0o600)
         except PiclusterError as error:
             if seed.read_only or (folder / seed.source).is_file():  # otherwise it is a folder of data
                 warn(f"! {seed.source} is not copied to the Pis because {error}. Use picluster services copy instead")

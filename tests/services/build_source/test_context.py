@@ -93,7 +93,7 @@ def test_secrets_and_the_files_of_clusters_are_never_sent(project):
     after = project.read(secrets=(settings["secrets"][0], BuildSecret("b", "", "B", "two")))
     assert (after.entries, after.digest) == (before.entries, before.digest)
     assert read_secrets(after.build) == {"token": b"secret", "b": b"two"}
-    with pytest.raises(PiclusterError, match="own files"):
+    with pytest.raises(PiclusterError, match="secrets of a cluster"):
         project.read(context=str(project.folder / "home.secrets"))
 
 

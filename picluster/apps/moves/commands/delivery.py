@@ -29,6 +29,7 @@ from picluster.inventory.apps import AppSource, services_named
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.shell import Shell
 from picluster.services.install.seed_archives import is_marked_as_data
+from picluster.services.outgoing.folder_filter import find_private_files, list_linked_files
 
 CRASH_WATCH_S = 5.0
 """A container that cannot open its data usually ends within this time."""
@@ -56,7 +57,8 @@ class DockerDelivery:
         self._folders = {app: folder.removeprefix("~/") for app, folder in folders.items()}
         self._compose_command = self._host.find_compose()
         self._home = self._host.run_script('printf %s "$HOME"', as_login=True)
-        self._exchange = FolderExchange(self._host, self.suffix)
+        self._private = find_private_files(group.session.path)
+        self._exchange = FolderExchange(self._host, self.suffix, self._private)
         self._copies: Mapping[Volume, list[FolderPair]] = {}
         self._layers: Mapping[Volume, list[MovingLayer]] = {}
         self._has_started = False
@@ -189,7 +191,7 @@ class DockerDelivery:
         The subfolder `OUTSIDE` is left out."""
         files = set(map(Path, app.sources))
         for source in self._list_read_only_seeds(app):
-            files |= {file for file in (source, *source.rglob("*")) if file.is_file()}
+            files.update(list_linked_files(source, self._private))
         folder = Path(app.folder)
         return [
             file.relative_to(folder).as_posix()

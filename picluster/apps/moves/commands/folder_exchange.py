@@ -16,7 +16,7 @@ from picluster.apps.moves.folder_matching import FolderPair
 from picluster.apps.moves.listings import COARSEST_TIME_S, EXPORT_PREFIX, UNPACK, Listing, check_copy, count_stored_bytes
 from picluster.apps.moves.requests import ListFolder, PackFolder
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.apps.moves.system.old_paths import list_names, list_tree, read_mount_points
+from picluster.apps.moves.system.old_paths import list_names, list_tree, read_mount_points, search_cluster_files
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_progress
 from picluster.core.frozen import frozen_dataclass
@@ -25,6 +25,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
+from picluster.services.outgoing.private_files import PrivateFiles
 
 PREPARE_WORK_FOLDER = """set -e; rm -rf "$1"; mkdir -p "$1"; plain=$(mktemp -d)
 cp -r --preserve=mode "$plain/." "$1" || :; rmdir "$plain"
@@ -65,8 +66,9 @@ class FolderExchange:
     Replaced data is kept under a name that ends with `suffix`. The methods raise PiclusterError.
     """
 
-    def __init__(self, host: DockerHost, suffix: str) -> None:
+    def __init__(self, host: DockerHost, suffix: str, private: PrivateFiles | None = None) -> None:
         self._host = host
+        self._private = private or PrivateFiles()
         self._suffix = suffix
         self._staged_folders: list[_StagedFolder] = []
         self._steps: list[Step] = []
@@ -78,8 +80,13 @@ class FolderExchange:
     def stage(self, shell: Shell, volume: Volume, pairs: Sequence[FolderPair]) -> None:
         """Copy these folders of an open volume into work folders on the Docker host, and verify the copies.
 
-        Docker's own folders stay as they are until `commit`.
+        Docker's own folders stay as they are until `commit`. The files of clusters in them, which the Pis never got, stay
+        after it too.
         """
+        pairs = [
+            replace(pair, without=(*pair.without, *search_cluster_files(self._host, pair.source, self._private)))
+            for pair in pairs
+        ]
         mount_points = read_mount_points(self._host)
         listings = {
             part: send(shell, ListFolder(volume, part.folder, part.without))

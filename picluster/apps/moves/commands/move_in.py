@@ -39,6 +39,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import name_replaced_data
 from picluster.services.links.name_servers import list_name_servers
+from picluster.services.outgoing.folder_filter import find_private_files
 from picluster.services.volume_data.incoming_data import RemoveIfEmpty, SwapIn
 
 
@@ -190,7 +191,8 @@ class _IncomingFolders:
 
     def _copy_first_pass(self, volume: Volume, shell: Shell) -> None:
         """Begin the transfer into one volume, and stage a first copy of its folders from the Docker host."""
-        self._transfers[volume] = Transfer(self._group.host, shell, volume, self._copies[volume])
+        private = find_private_files(self._group.session.path)
+        self._transfers[volume] = Transfer(self._group.host, shell, volume, self._copies[volume], private)
         self._transfers[volume].stage(is_last=False)
 
     def _finish_copy(self, volume: Volume, shell: Shell) -> None:

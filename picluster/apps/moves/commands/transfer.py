@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing
 
 from picluster.apps.moves import listings
@@ -27,10 +27,16 @@ from picluster.apps.moves.requests import (
     UnpackFiles,
 )
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.apps.moves.system.old_paths import find_nonempty_paths, list_tree, read_mount_points, resolve_links
+from picluster.apps.moves.system.old_paths import (
+    find_nonempty_paths,
+    list_tree,
+    read_mount_points,
+    resolve_links,
+    search_cluster_files,
+)
 from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.console.copy_progress import CopyProgress
-from picluster.core.console.dialogue import show_progress
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
@@ -38,6 +44,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
+from picluster.services.outgoing.private_files import Kind, PrivateFiles, describe_held_back
 from picluster.services.volume_data.incoming_data import INCOMING
 
 
@@ -98,13 +105,22 @@ class _Difference:
 class Transfer:
     """Copies folders from a Docker host into an open volume, in several passes. The methods raise PiclusterError."""
 
-    def __init__(self, host: DockerHost, shell: Shell, volume: Volume, pairs: Sequence[FolderPair]) -> None:
+    def __init__(
+        self,
+        host: DockerHost,
+        shell: Shell,
+        volume: Volume,
+        pairs: Sequence[FolderPair],
+        private: PrivateFiles | None = None,
+    ) -> None:
         self.shell = shell
         self.copied: dict[FolderPair, Listing] = {}
         """The files in the copy of each folder after the last pass."""
         self._host = host
         self._volume = volume
         self._pairs = pairs
+        self._private = private or PrivateFiles()
+        self._held_back: dict[FolderPair, Mapping[str, Kind]] = {}
         self._mount_points: set[str] | None = None
         """The mount points that the first pass has found above and within the sources."""
 
@@ -139,7 +155,7 @@ class Transfer:
         if is_last:
             show_progress(f"comparing the copy of {self._volume.name} with {self._host.name}")
             for difference in differences:
-                source = list_tree(self._host, difference.pair.source, difference.pair.without)
+                source = self._list_source(difference.pair, is_strict=True)
                 self.copied[difference.pair] = send(self.shell, ListFolder(self._volume, difference.place))
                 check_copy(difference.pair.source, source, self.copied[difference.pair])
 
@@ -175,7 +191,8 @@ class Transfer:
         With `since_s`, files that have changed since that time are sent even if they look the same. `staging_path` is the
         copy's folder within the volume.
         """
-        source = list_tree(self._host, pair.source, pair.without, is_strict=since_s is not None)
+        self._search_cluster_files(pair)
+        source = self._list_source(pair, is_strict=since_s is not None)
         if not source:
             raise PiclusterError(f"{pair.source} is missing on {self._host.name}. If it is on a disk, mount the disk")
         _refuse_links_above_inner_folders(pair, source)
@@ -185,6 +202,17 @@ class Transfer:
         return _Difference(
             pair, staging_path, source, copy, outdated, listings.choose_to_send(source, copy, outdated, since_s)
         )
+
+    def _search_cluster_files(self, pair: FolderPair) -> None:
+        """The apps are stopped during the last pass, so a folder in which the first found nothing is not searched again."""
+        if self._held_back.get(pair) != {}:
+            found = search_cluster_files(self._host, pair.source, self._private)
+            for line in describe_held_back(pair.source, found) if found != self._held_back.get(pair) else ():
+                show_message(line)
+            self._held_back[pair] = found
+
+    def _list_source(self, pair: FolderPair, *, is_strict: bool) -> Listing:
+        return list_tree(self._host, pair.source, (*pair.without, *self._held_back[pair]), is_strict=is_strict)
 
     def _prepare_copy(self, difference: _Difference) -> None:
         """Delete outdated files from the staged copy, and clear the attributes of folders that will be sent again.

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import posixpath
+import re
 import shutil
-from collections.abc import Generator, Sequence
+from collections.abc import Collection, Generator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import field
 from functools import partial
+from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.login_shell import mark_command, skip_greeting
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.processes import ProgramResult, capture, start
 from picluster.errors import PiclusterError, UseUnknownError
+from picluster.services.outgoing.folder_filter import list_app_secrets
+from picluster.services.outgoing.other_machine import build_search_script, find_cluster_files
+from picluster.services.outgoing.private_files import Kind, PrivateFiles
 
 PIECE_BYTES = 1 << 18
 NOT_ALLOWED = 77
@@ -48,8 +55,12 @@ done
 PACK = """cd "$1" || exit
 exact=; ! tar --version 2>/dev/null | grep -q GNU || exact='--format=posix --sparse --xattrs --xattrs-include=*'
 [ ! -f "$2" ] || { cd "$(dirname "$2")" && exec tar -c $exact -h --numeric-owner -f - -- "$(basename "$2")"; exit; }
-cd "$2" && exec tar -c $exact --numeric-owner -f - ."""
-"""The names of a folder's files begin with a dot and a slash, and that of a single file does not."""
+cd "$2" && shift 2 || exit
+start=./; ! tar --version 2>/dev/null | grep -q bsdtar || start=^
+for pattern; do shift; set -- "$@" "--exclude=$start$pattern"; done
+exec tar -c $exact --numeric-owner "$@" -f - ."""
+"""The names of a folder's files begin with a dot and a slash, and that of a single file does not. Further arguments are
+patterns of what is left out."""
 
 
 @frozen_dataclass
@@ -58,6 +69,8 @@ class MeasuredPath:
 
     path: str
     size_bytes: int
+    held_back: Mapping[str, Kind] = field(default_factory=dict, hash=False)
+    """What is not copied, by its paths within the folder."""
 
 
 class OldMachine:
@@ -108,12 +121,29 @@ class OldMachine:
             for path, line in zip(expanded_paths, lines, strict=True)
         ]
 
-    def stream_archive(self, path: str) -> Generator[bytes, None, None]:
-        """Yield a file or folder of the old machine as the chunks of a tar archive.
+    def hold_back(self, folder: MeasuredPath, local_folder: Path, private: PrivateFiles) -> MeasuredPath:
+        """Return the folder with what has to be left out of it, and the size of the rest.
+
+        `local_folder` is the same mount on this computer. The secrets of apps are taken to have the same names in both.
+        """
+        script = f'cd "$1" && shift || exit\n{build_search_script(private)}'
+        kinds = find_cluster_files(b"".join(self._stream(script, folder.path)), private)
+        kinds = list_app_secrets(local_folder, private) | kinds
+        measures = self.measure_paths([posixpath.join(folder.path, path) for path in kinds], ()) if kinds else []
+        sizes = {path: measure.size_bytes for path, measure in zip(kinds, measures, strict=True) if measure}
+        return MeasuredPath(
+            folder.path, max(0, folder.size_bytes - sum(sizes.values())), {path: kinds[path] for path in sizes}
+        )
+
+    def stream_archive(self, path: str, without: Collection[str] = ()) -> Generator[bytes, None, None]:
+        """Yield a file or folder of the old machine as the chunks of a tar archive, except for the inner paths `without`.
 
         Raises PiclusterError after the last chunk if a file was unreadable, or changed meanwhile.
         """
-        command = self._build_command(PACK, self._expand_home(self._folder), path)
+        return self._stream(PACK, path, *(re.sub(r"[][*?\\$^]", r"\\\g<0>", inner) for inner in without))
+
+    def _stream(self, script: str, path: str, *arguments: str) -> Generator[bytes, None, None]:
+        command = self._build_command(script, self._expand_home(self._folder), path, *arguments)
         with start(command, errors=False) as process:
             assert process.stdout is not None
             chunks = iter(partial(process.stdout.read, PIECE_BYTES), b"")

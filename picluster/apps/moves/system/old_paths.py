@@ -7,6 +7,8 @@ from collections.abc import Collection, Iterable
 from picluster.apps.moves.listings import LIST, Listing, read_listing
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.mount_table import unescape_path
+from picluster.services.outgoing.other_machine import build_search_script, find_cluster_files
+from picluster.services.outgoing.private_files import Kind, PrivateFiles
 
 RESOLVE_LINKS = r"""for path; do readlink -mz -- "$path" || printf '%s\0' "$path"; done"""
 PRINT_NONEMPTY = r"""for path; do
@@ -44,6 +46,11 @@ def list_tree(host: DockerHost, path: str, without: Collection[str] = (), *, is_
     Unreadable files raise PiclusterError if `is_strict`, and are otherwise left out.
     """
     return read_listing(host.run_script(LIST, path).split(), path, without, is_strict=is_strict)
+
+
+def search_cluster_files(host: DockerHost, path: str, private: PrivateFiles) -> dict[str, Kind]:
+    """Return the files of clusters, by their paths within this folder. The host may be a controller, or have its backup."""
+    return find_cluster_files(b"".join(host.stream(build_search_script(private), path)), private)
 
 
 def read_mount_points(host: DockerHost) -> dict[str, str]:

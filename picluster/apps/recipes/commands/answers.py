@@ -31,8 +31,8 @@ from picluster.core.secret_files import decode_password_file
 from picluster.core.system.time_zones import time_zone
 from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import PiclusterError
-from picluster.services.install.service_files import OWN_SECRETS
 from picluster.services.name_service.dhcp import propose_dhcp_range
+from picluster.services.outgoing.private_files import OWN_SECRETS
 
 MOST_TRIES = 5
 COPIES = 2

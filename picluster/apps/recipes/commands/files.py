@@ -19,7 +19,7 @@ from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.monitoring.web.files import shipped
 from picluster.monitoring.web.settings import Http
-from picluster.services.install.service_files import OWN_SECRETS
+from picluster.services.outgoing.private_files import OWN_SECRETS
 
 ORDINARY_FILE_MODE = 0o666
 """The mode of an ordinary file, before the umask is applied."""

@@ -5,33 +5,39 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import posixpath
 import stat
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.frozen import replace
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.host import WINDOWS
 from picluster.core.portable.node_files import convert_text_for_linux, is_executable
 from picluster.core.system.user_cache import locate_cache
 from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory.apps import AppSource
 from picluster.inventory.images.builds import Build
 from picluster.services.build_source.dockerfile import Dockerfile, parse_dockerfile
 from picluster.services.build_source.ignore_rules import WILDCARD, IgnoreRules, PathPattern, parse_ignore_file
 from picluster.services.build_source.source import Entry, EntryKind, MissingSourceError, Source, compute_digest
+from picluster.services.outgoing.folder_filter import FolderFilter, find_private_files
+from picluster.services.outgoing.private_files import Kind
 
 PIECE_BYTES = 1 << 20
 """Only a file that fits into one piece may be a text whose line ends are converted."""
 RECENT_NS = 3_000_000_000
 """A file that has changed so recently may change again without a new timestamp: FAT counts in steps of two seconds."""
-CLUSTER_SUFFIXES = (".toml", ".secrets", ".images", ".images.json", ".key")
-"""The endings of a cluster's own files, which have the name of its inventory."""
 
 
-def read_source(build: Build, inventory: Path) -> Source:
-    """Raises MissingSourceError, or PiclusterError if a file is unreadable or has a mistake."""
+def read_source(build: Build, inventory: Path, apps: Collection[AppSource] = ()) -> Source:
+    """`apps` are those of the inventory, whose secrets stay out of the context.
+
+    Raises MissingSourceError, or PiclusterError if a file is unreadable or has a mistake.
+    """
     if build.refusals:
         raise InventoryError(build.refusals)
     context = Path(build.context)
@@ -48,13 +54,15 @@ def read_source(build: Build, inventory: Path) -> Source:
         has_modes = not WINDOWS and not (build.dockerfile and _has_all_permissions(Path(build.dockerfile)))
         patterns = _choose_patterns(dockerfile, context)
         hashes = _FileHashes(build)
-        walk = _Walk(_read_ignore_rules(build), patterns, _list_private_paths(build, inventory))
-        entries = tuple(_describe_entry(path, item, hashes, has_modes=has_modes) for path, item in walk.run(context))
+        folder = _open_context(build, inventory, apps)
+        items = _Walk(_read_ignore_rules(build), patterns, folder).run()
+        _refuse_copied_secrets(build, dockerfile, folder.held_back)
+        entries = tuple(_describe_entry(path, item, hashes, has_modes=has_modes) for path, item in items)
     except OSError as error:
         raise _explain_unreadable(build, error) from error
     hashes.save()
     digest = compute_digest(build, dockerfile, entries, has_modes=has_modes)
-    return Source(build, dockerfile, entries, digest, patterns is None)
+    return Source(build, dockerfile, entries, digest, patterns is None, folder.held_back)
 
 
 def read_content(source: Source, entry: Entry) -> Iterator[bytes]:
@@ -137,57 +145,56 @@ def _choose_patterns(dockerfile: Dockerfile, context: Path) -> list[PathPattern]
     return None if paths is None else patterns
 
 
-def _list_private_paths(build: Build, inventory: Path) -> set[str]:
-    """Return the real paths of what is never sent, and of the links that lead to it."""
-    files = [file.with_suffix(suffix) for file in (inventory, inventory.resolve()) for suffix in CLUSTER_SUFFIXES]
-    files += [inventory, *(Path(secret.file) for secret in build.secrets if secret.file)]
+def _open_context(build: Build, inventory: Path, apps: Collection[AppSource]) -> FolderFilter:
+    private = find_private_files(inventory, apps, [build])
     with suppress(RuntimeError):  # there is no home
-        files.append(locate_cache(""))
-    places = (place for file in files for place in (file.resolve(), file.parent.resolve() / file.name))
-    return set(map(os.path.normcase, places))
+        private = replace(private, cache=locate_cache("").resolve().as_posix())
+    return FolderFilter(Path(build.context), private)
+
+
+def _refuse_copied_secrets(build: Build, dockerfile: Dockerfile, held_back: Mapping[str, Kind]) -> None:
+    """The build would fail on the Pi, and call the file missing."""
+    for path in (posixpath.normpath(f"/{path}").lstrip("/") for path in dockerfile.list_context_paths() or ()):
+        if path in held_back:
+            raise PiclusterError(
+                f"{build.app} cannot be built because its Dockerfile copies {path}, which stays out of images "
+                f"({held_back[path].value}). Move the secret to a file of its own, or do not copy {path}"
+            )
 
 
 class _Walk:
     """Lists a context without following symbolic links. Sockets, pipes and devices are left out."""
 
-    def __init__(self, rules: IgnoreRules, patterns: Sequence[PathPattern] | None, private_paths: set[str]) -> None:
+    def __init__(self, rules: IgnoreRules, patterns: Sequence[PathPattern] | None, folder: FolderFilter) -> None:
         self._rules = rules
         self._patterns = patterns
-        self._private_paths = private_paths
+        self._folder = folder
 
-    def run(self, context: Path) -> list[tuple[str, os.DirEntry[str]]]:
-        top = context.resolve()
-        if any(os.path.normcase(folder) in self._private_paths for folder in (top, *top.parents)):
-            raise PiclusterError(f"{context} is among picluster's own files, so it cannot be a build's context. Move it")
-        return self._list_folder(str(top), "")
+    def run(self) -> list[tuple[str, os.DirEntry[str]]]:
+        return self._list_folder(str(self._folder.top), "")
 
     def _list_folder(self, folder: str, prefix: str) -> list[tuple[str, os.DirEntry[str]]]:
         with os.scandir(folder) as scan:
             items = sorted(scan, key=lambda item: item.name)
-        cluster_files = _list_cluster_files(items)
         found = []
         for item in items:
-            if item.name in cluster_files or os.path.normcase(item.path) in self._private_paths:
-                continue
             path = prefix + item.name
             is_used = self._patterns is None or any(pattern.match(path) for pattern in self._patterns)
             is_ignored = self._rules.is_ignored(path)
             if not item.is_dir(follow_symlinks=False):
-                if is_used and not is_ignored and (item.is_symlink() or item.is_file()):
+                if is_used and not is_ignored and (item.is_symlink() or item.is_file()) and self._may_send(path, item):
                     found.append((path, item))
                 continue
             may_be_used = is_used or any(pattern.may_match_below(path) for pattern in self._patterns or ())
             may_be_kept = not is_ignored or self._rules.may_keep_below(path)
-            content = self._list_folder(item.path, f"{path}/") if may_be_used and may_be_kept else []
-            if content or (is_used and not is_ignored):
-                found += [(path, item), *content]
+            if may_be_used and may_be_kept and self._may_send(path, item):
+                content = self._list_folder(item.path, f"{path}/")
+                if content or (is_used and not is_ignored):
+                    found += [(path, item), *content]
         return found
 
-
-def _list_cluster_files(items: Sequence[os.DirEntry[str]]) -> set[str]:
-    """Return the names of the files of any cluster in a folder, which is known by its key."""
-    secrets = (item for item in items if item.name.endswith(".secrets") and Path(item, "cluster.key").exists())
-    return {item.name.removesuffix(".secrets") + suffix for item in secrets for suffix in CLUSTER_SUFFIXES}
+    def _may_send(self, path: str, item: os.DirEntry[str]) -> bool:
+        return not self._folder.holds_back(path, item.stat(follow_symlinks=False))
 
 
 def _describe_entry(path: str, item: os.DirEntry[str], hashes: _FileHashes, *, has_modes: bool) -> Entry:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import builds_of
+from picluster.inventory.apps import apps_of, builds_of
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send_quietly
@@ -30,7 +30,7 @@ def describe_lost_images(session: Session, answering: Collection[str]) -> Iterat
         if image not in images.notes or any(images.find_obtainable_image(image, one) for one in facts):
             continue
         try:
-            read_source(build, session.path)
+            read_source(build, session.path, apps_of(inventory).values())
         except PiclusterError as error:
             yield f"! {build.app} needs its source, since its image is lost. {error}"
         else:

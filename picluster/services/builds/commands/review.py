@@ -12,6 +12,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.images.builds import Build
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage
@@ -70,6 +71,7 @@ class BuildReview:
     def __init__(self, inventory: Path, images: ContainerImages) -> None:
         self._path = inventory
         self._images = images
+        self._apps: tuple[AppSource, ...] = ()
         self._notices: list[str] = []
         self.outdated: list[OutdatedImage] = []
         """The result of the last review."""
@@ -81,6 +83,7 @@ class BuildReview:
 
         The notes get the pins that other computers have made, and the first digest of a migrated app's source.
         """
+        self._apps = tuple(apps_of(inventory).values())
         self._notices = []
         self.outdated = []
         for build in builds:
@@ -101,9 +104,11 @@ class BuildReview:
         return [] if plan.refusals else [outdated for outdated in self.outdated if outdated.placeholder.number in loaded]
 
     def describe(self, plan: Plan) -> Iterator[str]:
-        for outdated in self.list_needed(plan):
+        needed = self.list_needed(plan)
+        for outdated in needed:
             build = outdated.source.build
             yield f"the image of {join_with_and(list(build.services))} is built from {build.context}{outdated.cause.value}"
+        yield from dict.fromkeys(line for outdated in needed for line in outdated.source.describe_secrets())
         yield from self._notices
 
     def _review_build(self, build: Build, candidates: Mapping[str, Facts], scope: BuildScope) -> OutdatedImage | None:
@@ -144,7 +149,7 @@ class BuildReview:
 
         notes = self._images.notes
         try:
-            return read_source(build, self._path)
+            return read_source(build, self._path, self._apps)
         except PiclusterError as error:
             if scope.is_forced or build.image not in notes:
                 raise

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -36,11 +36,14 @@ class Tree:
         return f"! sockets, pipes and devices are skipped: {self.left_out[0]}{more}" if self.left_out else ""
 
 
-def list_tree(source: str, *, follow_link: bool) -> Tree:
+def list_tree(
+    source: str, *, follow_link: bool, holds_back: Callable[[str, os.stat_result], bool] = lambda _path, _status: False
+) -> Tree:
     """List the file or folder `source` and all below it, with tar headers.
 
     The first entry has the name of `source`, which is `.` for `folder/.`. `follow_link` applies only to `source` itself.
     Special files such as sockets go to `left_out`. Raises OSError, or PiclusterError if `source` is such a file.
+    `holds_back` gets each path within `source`.
     """
     os.lstat(source)  # Path would drop a last slash, and so accept `file/`
     name = source.replace(os.sep, "/").rstrip("/").rpartition("/")[2]
@@ -52,6 +55,8 @@ def list_tree(source: str, *, follow_link: bool) -> Tree:
     while unvisited:
         path, name = unvisited.pop()
         status = path.lstat()
+        if path != top and holds_back(name.partition("/")[2], status):
+            continue
         if stat.S_IFMT(status.st_mode) not in TYPES:
             tree.left_out.append(str(path))
             continue
