@@ -117,8 +117,16 @@ def _read_paths(service: Section) -> tuple[str, str]:
     return context, dockerfile and posixpath.join(context, dockerfile.replace("\\", "/"))
 
 
+def _choose_spelling(dockerfile: str, stack: Stack) -> str:
+    """Like BuildKit, take `dockerfile` in the place of a missing `Dockerfile`."""
+    folder, name = posixpath.split(dockerfile)
+    lower_case = posixpath.join(folder, name.lower())
+    is_lower_case = name == "Dockerfile" and not stack.files.has_source(dockerfile) and stack.files.has_source(lower_case)
+    return lower_case if is_lower_case else dockerfile
+
+
 def _has_dockerfile(service: Section, stack: Stack) -> bool:
-    dockerfile = _read_paths(service)[1]
+    dockerfile = _choose_spelling(_read_paths(service)[1], stack)
     return not dockerfile or stack.files.has_source(dockerfile)
 
 
@@ -146,7 +154,7 @@ def _read_settings(service: Section, stack: Stack) -> Build:
         fix = "Clone or unpack it, and set the context to that folder"
         refuse(service.path_of("build"), "the context of a build must be a folder on this computer", fix)
     locate = stack.files.locate_source
-    build = Build("", stack.target.name, (), locate(context), dockerfile and locate(dockerfile))
+    build = Build("", stack.target.name, (), locate(context), dockerfile and locate(_choose_spelling(dockerfile, stack)))
     if not service.is_section("build"):
         return replace(build, refusals=tuple(refusals))
     section = service.read_section("build")

@@ -113,3 +113,9 @@ def test_builds_are_merged_and_start_at_the_folder_of_their_file(desk):
         "news-job": ("job", "t", ()),
         "news-tool": ("sub", "a", ()),
     }
+
+
+def test_a_dockerfile_in_lower_case_is_found(desk):
+    (desk.folder / "news/Dockerfile").rename(desk.folder / "news/dockerfile")
+    builds, _, notes = read(desk, "web: {build: .}")
+    assert (read_source(builds[BUILT], desk.path).dockerfile.text.strip(), notes) == ("FROM scratch", "")
