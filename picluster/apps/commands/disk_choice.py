@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -23,6 +24,8 @@ from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import PiclusterError
+from picluster.services.outgoing.folder_filter import FolderFilter
+from picluster.services.outgoing.private_files import PrivateFiles, PrivatePathError
 
 USABLE_SHARE = 0.8
 """The part of a node's free space that data may fill. Images and snapshots need the rest."""
@@ -121,13 +124,21 @@ def survey_local_folders(projects: Iterable[ComposeProject], inventory: Path, na
 
 
 def measure_folder(path: Path) -> int | None:
-    """Return the bytes of the files in a folder, or None if some may not be read."""
+    """Return the bytes of the files in a folder, without those of clusters, or None if some may not be read."""
+    try:
+        sent = FolderFilter(path, PrivateFiles())
+    except PrivatePathError:
+        return 0
     total_bytes = 0
     errors = list[OSError]()
-    for folder, _, names in os.walk(path, onerror=errors.append):
-        for name in names:
+    for folder, inner_folders, names in os.walk(sent.top, onerror=errors.append):
+        prefix = "".join(f"{part}/" for part in Path(folder).relative_to(sent.top).parts)
+        for name in (*names, *inner_folders):
             try:
-                total_bytes += Path(folder, name).lstat().st_size
+                status = Path(folder, name).lstat()
+                if not sent.holds_back(prefix + name, status) and not stat.S_ISDIR(status.st_mode):
+                    total_bytes += status.st_size
             except OSError as error:
                 errors.append(error)
+        inner_folders[:] = (name for name in inner_folders if prefix + name not in sent.held_back)
     return None if any(isinstance(error, PermissionError) for error in errors) else total_bytes
