@@ -38,7 +38,7 @@ ON_RUNNING_PIS = [
     ("services kept", "--restore {kept} --yes", "Replace"),
     ("services kept", "--delete {kept} --yes", "Permanently delete this data"),
     ("services copy", "album --stopped --yes", "→ /srv/album"),
-    ("services cp", "home.toml album:/data", "this would copy"),
+    ("services cp", "album/compose.yml album:/data", "this would copy"),
     ("services export", "album --to pi3 --yes", "starts on pi3"),
     ("float", "10.77.0.77 --yes", "The Pis will take over"),
     ("move", "--balance", "move"),
