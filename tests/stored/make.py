@@ -1,8 +1,9 @@
-"""Makes the fixtures again: `sudo .venv/bin/python -m tests.stored.make [KIND...]`.
+"""Adds new releases to the fixtures: `sudo .venv/bin/python -m tests.stored.make [KIND...]`.
 
 Each script in `writers/` runs once for each release that has its kind of data, with that release's package and test helpers
 on the path. What it leaves in its working directory goes into `fixtures/KIND.tar.xz`, in a folder named after the release.
-After a release, add it to `RELEASES` and run this. Never run it to make a failing test pass.
+After a release, add it to `RELEASES` and run this. Releases that a fixture has already stay as they are; to write all anew,
+delete it first, but never to make a failing test pass.
 """
 
 import os
@@ -20,11 +21,14 @@ APART = ("unshare", "--mount", "--uts", "sh", "-ec", 'hostname desk; mount -t tm
 
 
 def make_fixture(kind: str, scratch: Path) -> None:
-    for release in list_releases(kind):
+    (scratch / kind).mkdir()
+    if (FIXTURES / f"{kind}.tar.xz").exists():
+        subprocess.run([*TAR, "-xpf", FIXTURES / f"{kind}.tar.xz", "-C", scratch / kind], check=True)
+    for release in (release for release in list_releases(kind) if not (scratch / kind / release).exists()):
         if not (program := scratch / release).exists():
             program.mkdir()
             unpack_release(RELEASES[release], program, whole=True)
-        (place := scratch / kind / release).mkdir(parents=True)
+        (place := scratch / kind / release).mkdir()
         environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(program), "HOME": str(scratch)}
         subprocess.run([*APART, sys.executable, WRITERS / f"{kind}.py"], cwd=place, env=environment, check=True)
     for file in (scratch / kind).rglob("*"):

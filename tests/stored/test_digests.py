@@ -5,6 +5,7 @@ layer digest gives the app an empty layer.
 """
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -12,6 +13,7 @@ from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import load_installed
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import Version, stamp_name
+from picluster.services.containers.private_values import collect_all_values, reveal_service
 from picluster.services.updates.versions import has_settings_of
 from tests.controller.keys.home import Edition, Home, make_cards
 from tests.stored.archives import list_releases, unpack
@@ -54,8 +56,10 @@ def test_an_owners_folder_has_the_same_digests(folder, released):
     assert list_layers(read_for_nodes(folder / "home.toml")[0]) == released["layers"]
 
 
-def test_the_inventory_on_a_node_still_fits_its_stamps_and_layers(released):
-    inventory = load_installed(released["installed"])
+def test_the_inventory_on_a_node_still_fits_its_stamps_and_layers(folder, released):
+    stored = load_installed(released["installed"])
+    values = collect_all_values(read_for_nodes(folder / "home.toml")[0].services)  # a node has them in files of their own
+    inventory = replace(stored, services=tuple(reveal_service(one, values.get(one.name, {})) for one in stored.services))
     versions = {name: Version.from_stamp_text(text) for name, text in released["stamps"].items()}
     assert {name: version.digest for name, version in versions.items()} == released["versions"]
     assert sorted({part.to_stored() for version in versions.values() for part in version.parts}) == released["parts"]

@@ -43,8 +43,8 @@ def read_notes(pieces):
 def test_a_container_finds_its_files_and_the_other_layers_are_listed(app, release):
     output = app.run("cat /note; stat -c %u:%g /note; ls /data /data/new; test ! -e /media")
     assert output.split()[-6:] == ["current", "7:8", "/data:", "new", "/data/new:", "version"]
-    others = ["replaced"] if release == "0.8.0" else ["failed", "interrupted", "recreated", "replaced"]
-    assert read_notes(list_kept(app)[1]) == others
+    others = {"0.8.0": [], "0.9.0": ["failed", "interrupted", "recreated"]}.get(release, ["recreated"])
+    assert read_notes(list_kept(app)[1]) == [*others, "replaced"]
     assert app.run("cat /note", "b").endswith("replaced\n"), "a rollback brings the earlier layer back"
 
 

@@ -11,6 +11,7 @@ import shutil
 
 import pytest
 
+from picluster.core.private_values import HIDDEN
 from picluster.core.unit_steps import RUNTIME
 from picluster.errors import ProvisionError
 from picluster.inventory.files import read_for_nodes
@@ -144,8 +145,11 @@ def test_the_record_has_the_settings_of_both_versions(node, release):
     ):
         services = list_update_services(record, text)
         assert [service.name for service in services] == GROUPS[node.group]
-        assert dict(services[-1].container.environment)["COLOUR"] == colour
         assert [port.inside for port in services[-1].ports] == [80]
+        if StoredInventory.read(text).is_typed:  # the values are in a file of their own, which the test of rollbacks reads
+            assert (dict(services[-1].container.environment)["COLOUR"], bool(version.parts)) == (HIDDEN, True)
+            continue
+        assert dict(services[-1].container.environment)["COLOUR"] == colour
         if release != "0.3.0":  # it recorded no versions
             assert version.parts
             assert all(has_settings_of(service, version) for service in services)

@@ -2,7 +2,7 @@
 
 node/      0.7.0: a layer that was set aside on the card
 volume/    since 0.8.0, from the real Podman: the current layer, and the one that other settings have replaced.
-           0.9.0 adds one that the owner has set aside, one of a trial that failed, and one of an interrupted trial
+           Later releases add one that the owner has set aside, and 0.9.0 those of a failed and an interrupted trial
 image      the ID of the image that they belong to
 """
 
@@ -48,7 +48,7 @@ def write_in_volume():
             app.run("echo recreated >/note")
             importlib.import_module("tests.runtime.test_fresh_layers").request(app)
         app.run("echo current >/note; chown 7:8 /note; mv /data/db /data/new; rmdir /media")
-        if MINOR >= 9:
+        if MINOR == 9:
             write_trials(app)
     subprocess.run(["cp", "--archive", app.volume, "volume"], check=True)
     Path("image").write_text(app.image)
