@@ -151,7 +151,8 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack,
 
 
 def _note_keys_without_effect(section: Section) -> None:
-    is_refreshed = REFRESHING_POLICY.fullmatch(section.peek().read_text("pull_policy") or "")
+    """Beside `build`, a pull policy has the effect that the image is pulled and not built."""
+    is_refreshed = "build" not in section and REFRESHING_POLICY.fullmatch(section.peek().read_text("pull_policy") or "")
     for key, reason in {**KEYS_WITHOUT_EFFECT, **({"pull_policy": PINNED_IMAGES} if is_refreshed else {})}.items():
         if key in section:
             section.notes.add_difference(section.path_of(key), *reason)
