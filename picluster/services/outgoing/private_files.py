@@ -37,6 +37,8 @@ BESIDE_INVENTORY = re.compile(
     r"(?=(\.toml(?![a-z]).*|\.secrets(?![a-z]).*|\.images(?:\.json)?|\.key|-[a-z0-9-]+\.img)\Z)", re.DOTALL
 )
 """Matches where a cluster's name ends in the names of its files: backups and editors' drafts, images, and cards."""
+MAY_BE_BESIDE_INVENTORY = re.compile(r"\.(?:toml|secrets|im|key)")
+"""A faster test that nearly all files fail."""
 CLUSTER_SECTION = re.compile(r"^[ \t]*\[cluster\].*+(?:\s*+(?:name\s*=|epoch\s*=|#).*+)++\s*\[", re.MULTILINE)
 NODE_SECTION = re.compile(r"^[ \t]*\[nodes[].]", re.MULTILINE)
 SHORTEST_TOKEN = 8
@@ -89,11 +91,11 @@ class ClusterFiles:
 
     def classify(self, path: str, size: int | None) -> Kind | None:
         """`size` is None for a folder or a link. Only what `outgoing.other_machine` fetches may be read."""
-        folder, name = posixpath.split(path)
+        folder, _, name = path.rpartition("/")
         if self._is_secrets_folder(path) if size is None else self._is_key(path, size):
             return Kind.SECRETS
-        for match in BESIDE_INVENTORY.finditer(name):
-            if self._is_cluster(posixpath.join(folder, name[: match.start()].lstrip(".#"))):
+        for match in BESIDE_INVENTORY.finditer(name) if MAY_BE_BESIDE_INVENTORY.search(name) else ():
+            if self._is_cluster(f"{folder}/{name[: match.start()].lstrip('.#')}"):
                 return Kind.SECRETS if match[1].startswith((".secrets", ".key", "-")) else Kind.CLUSTER
         is_inventory = path in self._private.inventories or (size and "toml" in name and self._is_inventory(path))
         is_cache = path == self._private.cache or path.endswith("/.cache/picluster")
