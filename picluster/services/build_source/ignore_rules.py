@@ -9,10 +9,15 @@ import posixpath
 import re
 from collections.abc import Iterable
 
+from picluster.core.model.text_encoding import decode
 from picluster.errors import InventoryError, Mistake
 
 TOKEN = re.compile(r"(?P<folders>\*\*/?)|(?P<set>\[\^?(?:[^\]\\]|\\.)+\])|\\(?P<escaped>.)|(?P<other>.)", re.DOTALL)
 WILDCARD = re.compile(r"[*?\[\\]")
+UNDECODED = re.compile("[\ufeff\udc80-\udcff]")
+"""A byte order mark within the text, or a byte that is not UTF-8."""
+ENDS_IN_ASCII = re.compile(rb"[ -~]{2}\r?\n\Z")
+"""UTF-16 would read such a line as Chinese."""
 
 
 class PathPattern:
@@ -71,11 +76,22 @@ class IgnoreRules:
         return False
 
 
-def parse_ignore_file(text: str, source: str) -> IgnoreRules:
-    """Raises InventoryError for a pattern that Docker refuses too."""
+def parse_ignore_file(content: bytes, source: str) -> IgnoreRules:
+    """Raises InventoryError for a pattern that Docker refuses too, and for a file that is not one text.
+
+    Such a file results from appending a line in another encoding, as `>>` does in Windows PowerShell. That line would match
+    nothing, and the file that it names would be sent.
+    """
+    document = decode(content, source, lenient=True)
+    lines = re.split(r"\r\n?|\n", document.text)
+    if not document.encoding.startswith("utf-8") and ENDS_IN_ASCII.search(content[-4:]):
+        lines[-1] += "\0"
     rules = []
-    for number, line in enumerate(text.split("\n"), 1):
+    for number, line in enumerate(lines, 1):
         written = line.strip()
+        if "\0" in line or (not line.startswith("#") and UNDECODED.search(line)):
+            problem = "this line is not in the encoding of the rest of the file, or not in UTF-8"
+            raise InventoryError([Mistake(source, number, "", problem, "Type it again, and save the file as UTF-8")])
         if line.startswith("#") or not written:
             continue
         try:

@@ -10,6 +10,7 @@ import pytest
 from picluster.core.frozen import replace
 from picluster.errors import PiclusterError
 from picluster.inventory.images.builds import Build, BuildSecret
+from picluster.services.build_source.context_limits import ContextTally
 from picluster.services.build_source.source import EntryKind, MissingSourceError, is_same_input
 from picluster.services.build_source.system import context
 from picluster.services.build_source.system.context import read_content, read_secrets, read_source
@@ -153,3 +154,67 @@ def test_what_is_missing_or_wrong_is_named(project):
         read_secrets(project.read(secrets=(BuildSecret("a", "", "TOKEN"),)).build)
     with pytest.raises(PiclusterError, match=r"\.dockerignore:2: this is not a valid pattern"):
         project.write({".dockerignore": "a\n[b"}).read()
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "a.md\r\nb.txt\r\n".encode("utf-16"),
+        "# 中中上\nb.txt\n".encode("utf-16-be"),
+        b"a.md\rb.txt\r",
+        "# für Windows\nb.txt".encode("cp1252"),
+    ],
+)
+def test_an_ignore_file_counts_as_people_save_it(project, content):
+    (project.write({"b.txt": ""}).folder / ".dockerignore").write_bytes(content)
+    assert "b.txt" not in project.list_files()
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"a.md\r\n" + ".env\r\n".encode("utf-16-le"),
+        b"# no line end" + ".env\r\n".encode("utf-16"),
+        b"a.md\n" + ".env\n".encode("utf-8-sig"),
+        "a.md\r\n".encode("utf-16") + b".env\n",
+        "a.md\r\n".encode("utf-16") + b".env\r\n",
+        "geheime Schlüssel\n".encode("cp1252"),
+    ],
+)
+def test_an_ignore_file_that_is_not_one_text_refuses_the_build(project, content):
+    (project.folder / ".dockerignore").write_bytes(content)
+    with pytest.raises(PiclusterError, match=r"\.dockerignore:\d: this line is not in the encoding"):
+        project.read()
+
+
+@pytest.mark.parametrize("name", [".containerignore", "Dockerfile.containerignore"])
+def test_podmans_ignore_file_counts_beside_dockers(project, name):
+    files = project.write({name: "docs\n!docs/old\n!a.log\n", "a.log": "", **dict.fromkeys(TREE, "")}).list_files()
+    assert {"a.log", "docs/a.md", "docs/old/c.md"} & set(files) == {"docs/old/c.md"}
+
+
+@pytest.mark.parametrize(
+    ("name", "size", "message"),
+    [
+        ("media/films/a.mkv", 50_000_000_000, "has 50.0 GB, and the limit is 20.0 GB. 50.0 GB of it is in media/films. Add"),
+        ("disk.img", 50_000_000_000, "50.0 GB of it is in disk.img. Add"),
+        ("Dockerfile", 500_000_000, "Dockerfile has 500 MB, and the limit is 1.0 MB"),
+        (".dockerignore", 500_000_000, "dockerignore has 500 MB, and the limit is 1.0 MB"),
+        ("deep/" + "a/" * 100 + "file", 0, "nested more than 100 deep, in deep. Add"),
+    ],
+    ids=["folder", "file", "dockerfile", "ignore-file", "depth"],
+)
+def test_what_is_too_large_is_refused_without_reading_it(project, name, size, message):
+    os.truncate(project.write({name: ""}).folder / name, size)
+    with pytest.raises(PiclusterError, match=message):
+        project.read()
+    if "ocker" not in name:
+        assert project.write({".dockerignore": name.partition("/")[0]}).read()
+
+
+def test_too_many_files_are_refused_with_their_folder(project):
+    tally = ContextTally(project.read().build)
+    for number in range(200_000):
+        tally.add(f"web/node_modules/{number % 50}/{number}" if number > 500 else f"src/{number}", 1)
+    with pytest.raises(PiclusterError, match=r"more than 200,000 files, at least 199,499 of them in web/node_modules\. Add"):
+        tally.add("one more", 1)

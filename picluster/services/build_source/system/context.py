@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.frozen import replace
+from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.host import WINDOWS
@@ -21,6 +22,7 @@ from picluster.core.system.user_cache import locate_cache
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import AppSource
 from picluster.inventory.images.builds import Build
+from picluster.services.build_source.context_limits import LARGEST_RECIPE_BYTES, ContextTally
 from picluster.services.build_source.dockerfile import Dockerfile, parse_dockerfile
 from picluster.services.build_source.ignore_rules import WILDCARD, IgnoreRules, PathPattern, parse_ignore_file
 from picluster.services.build_source.source import Entry, EntryKind, MissingSourceError, Source, compute_digest
@@ -31,6 +33,7 @@ PIECE_BYTES = 1 << 20
 """Only a file that fits into one piece may be a text whose line ends are converted."""
 RECENT_NS = 3_000_000_000
 """A file that has changed so recently may change again without a new timestamp: FAT counts in steps of two seconds."""
+IGNORE_SUFFIXES = (".dockerignore", ".containerignore")
 
 
 def read_source(build: Build, inventory: Path, apps: Collection[AppSource] = ()) -> Source:
@@ -55,7 +58,7 @@ def read_source(build: Build, inventory: Path, apps: Collection[AppSource] = ())
         patterns = _choose_patterns(dockerfile, context)
         hashes = _FileHashes(build)
         folder = _open_context(build, inventory, apps)
-        items = _Walk(_read_ignore_rules(build), patterns, folder).run()
+        items = _Walk(build, patterns, folder).run()
         _refuse_copied_secrets(build, dockerfile, folder.held_back)
         entries = tuple(_describe_entry(path, item, hashes, has_modes=has_modes) for path, item in items)
     except OSError as error:
@@ -113,18 +116,26 @@ def _has_all_permissions(path: Path) -> bool:
     return stat.S_IMODE(path.stat().st_mode) == 0o777
 
 
+def _read_recipe(path: Path) -> bytes:
+    """Read a Dockerfile or an ignore file."""
+    with path.open("rb") as file:
+        content = file.read(LARGEST_RECIPE_BYTES + 1)
+    if len(content) > LARGEST_RECIPE_BYTES:
+        sizes = f"{format_size(path.stat().st_size)}, and the limit is {format_size(LARGEST_RECIPE_BYTES)}"
+        raise PiclusterError(f"{path} has {sizes}. Check that it is the right file")
+    return content
+
+
 def _read_text(path: Path) -> str:
-    return decode(path.read_bytes(), str(path), lenient=True).text
+    return decode(_read_recipe(path), str(path), lenient=True).text
 
 
-def _list_ignore_files(build: Build) -> list[Path]:
-    """The first that exists counts."""
-    return [*([Path(f"{build.dockerfile}.dockerignore")] if build.dockerfile else ()), Path(build.context, ".dockerignore")]
-
-
-def _read_ignore_rules(build: Build) -> IgnoreRules:
-    file = next(filter(os.path.lexists, _list_ignore_files(build)), None)
-    return parse_ignore_file(_read_text(file), str(file)) if file else IgnoreRules()
+def _read_ignore_rules(build: Build) -> Iterator[IgnoreRules]:
+    """Yield the rules that Docker would follow, and those for Podman. A Dockerfile's own file replaces the context's."""
+    for suffix in IGNORE_SUFFIXES:
+        files = (*([Path(build.dockerfile + suffix)] if build.dockerfile else ()), Path(build.context, suffix))
+        if file := next(filter(os.path.lexists, files), None):
+            yield parse_ignore_file(_read_recipe(file), str(file))
 
 
 def _choose_patterns(dockerfile: Dockerfile, context: Path) -> list[PathPattern] | None:
@@ -165,13 +176,16 @@ def _refuse_copied_secrets(build: Build, dockerfile: Dockerfile, held_back: Mapp
 class _Walk:
     """Lists a context without following symbolic links. Sockets, pipes and devices are left out."""
 
-    def __init__(self, rules: IgnoreRules, patterns: Sequence[PathPattern] | None, folder: FolderFilter) -> None:
-        self._rules = rules
+    def __init__(self, build: Build, patterns: Sequence[PathPattern] | None, folder: FolderFilter) -> None:
+        self._rules = list(_read_ignore_rules(build))
+        self._tally = ContextTally(build)
         self._patterns = patterns
         self._folder = folder
 
     def run(self) -> list[tuple[str, os.DirEntry[str]]]:
-        return self._list_folder(str(self._folder.top), "")
+        found = self._list_folder(str(self._folder.top), "")
+        self._tally.finish()
+        return found
 
     def _list_folder(self, folder: str, prefix: str) -> list[tuple[str, os.DirEntry[str]]]:
         with os.scandir(folder) as scan:
@@ -180,16 +194,18 @@ class _Walk:
         for item in items:
             path = prefix + item.name
             is_used = self._patterns is None or any(pattern.match(path) for pattern in self._patterns)
-            is_ignored = self._rules.is_ignored(path)
+            ignoring = [rules for rules in self._rules if rules.is_ignored(path)]
             if not item.is_dir(follow_symlinks=False):
-                if is_used and not is_ignored and (item.is_symlink() or item.is_file()) and self._may_send(path, item):
+                if is_used and not ignoring and (item.is_symlink() or item.is_file()) and self._may_send(path, item):
+                    self._tally.add(path, item.stat(follow_symlinks=False).st_size)
                     found.append((path, item))
                 continue
             may_be_used = is_used or any(pattern.may_match_below(path) for pattern in self._patterns or ())
-            may_be_kept = not is_ignored or self._rules.may_keep_below(path)
+            may_be_kept = all(rules.may_keep_below(path) for rules in ignoring)
             if may_be_used and may_be_kept and self._may_send(path, item):
+                self._tally.enter(path)
                 content = self._list_folder(item.path, f"{path}/")
-                if content or (is_used and not is_ignored):
+                if content or (is_used and not ignoring):
                     found += [(path, item), *content]
         return found
 
