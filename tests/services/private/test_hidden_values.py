@@ -15,6 +15,7 @@ from picluster.core.private_values import HIDDEN, parse_values, reveal_in_order
 from picluster.errors import InventoryError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed, read_installed
+from picluster.provision.remote.node import Node
 from picluster.provision.secrets import open_secrets
 from picluster.provision.steps import Stamp, Write
 from picluster.provision.versions import stamp_name
@@ -22,12 +23,13 @@ from picluster.runtime.rules.podman_arguments import build_arguments
 from picluster.runtime.system.private_values import reveal_settings
 from picluster.runtime.unit_settings import SETTING, format_settings_lines, replace_in_settings
 from picluster.services.containers.install import unit_path
-from picluster.services.containers.private_values import collect_all_values, reveal_inventory, values_path
+from picluster.services.containers.private_values import collect_all_values, load_revealed, reveal_inventory, values_path
 from picluster.services.layers.update_notices import list_recreated_services
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
 from picluster.services.updates.items import FileItem
 from picluster.services.updates.planner import UpdatePlanner
-from picluster.services.updates.system.earlier_units import hide_values_in_units
+from picluster.services.updates.system.earlier_units import hide_values_in_units, read_installed_values
+from picluster.services.updates.system.files import UpdateFiles
 from tests.controller.keys.home import Edition, make_cards, run_up
 from tests.podman import settings_of
 from tests.provision.remote.stage import Pretended
@@ -228,6 +230,36 @@ def test_a_rollback_to_a_unit_of_0_9_hides_its_values(example):
         parse_values(values),
         0o600,
     )
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "command: [migrate, --all]",
+        "entrypoint: [migrate]",
+        "labels: {team: web}",
+        "annotations: {team: web}",
+        "healthcheck: {test: [CMD, pg_isready]}",
+    ],
+)
+def test_an_undo_and_a_rollback_hide_nothing_of_a_container_without_private_values(example, setting):
+    example.edit(
+        "notes/compose.yml", "configs:\n  settings", f"  plain: {{image: example/plain:1, {setting}}}\nconfigs:\n  settings"
+    )
+    run_up(Edition(example.path), example.nodes)
+    model, path = example.nodes["pi1"], "/etc/systemd/system/container-notes-plain.service"
+    (root := example.folder / "node").mkdir()
+    node = Pretended(root)
+    node.at(path).parent.mkdir(parents=True, exist_ok=True)
+    node.at(path).write_bytes(model.files[path].content)
+    installed = StoredInventory.read(model.files[INVENTORY].content.decode())
+    assert UpdateFiles(Node(str(node.at("/"))), "notes").hide_values(installed) == installed
+    earlier = [FileItem(path, model.files[path].content)]
+    assert list(hide_values_in_units(earlier, node.at("/"))) == earlier
+    services = load_revealed(
+        installed.to_text(), {"notes-plain": read_installed_values("notes-plain", node.at("/"))}
+    ).services
+    assert "notes-plain" not in collect_all_values(services)
 
 
 @pytest.mark.parametrize("has_units_of_0_9", [False, True])

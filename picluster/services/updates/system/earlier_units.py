@@ -19,12 +19,17 @@ ALL_SETTINGS = ("command", "ready", "check", "--entrypoint", "--label", "--annot
 
 
 def read_installed_values(service: str, root: Path = Path("/")) -> Values:
-    """Return the private values with which the container would start on this node; none if they cannot be read."""
+    """Return the private values with which the container would start on this node; none if they cannot be read.
+
+    A unit without a file of values may be one of 0.9.0, or have nothing to hide. So any of its settings can fill a gap in an
+    inventory, but none counts as private.
+    """
     with suppress(OSError, ValueError):
         return parse_values((root / values_path(service).lstrip("/")).read_bytes())
     with suppress(OSError, ValueError):
         unit = root / UNITS.lstrip("/") / container_unit_name(service)
-        return _split_unit(unit.read_text(encoding="utf-8"), service, ALL_SETTINGS)[1]
+        values = _split_unit(unit.read_text(encoding="utf-8"), service, ALL_SETTINGS)[1]
+        return {key: words for key, words in values.items() if key != PRIVATE_SETTINGS}
     return {}
 
 
