@@ -7,9 +7,6 @@ from dataclasses import field, replace
 
 from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
-    ANY_PATH,
-    SILENCE,
-    Answer,
     ContainerView,
     Endpoint,
     Entrance,
@@ -24,6 +21,7 @@ from picluster.apps.moves.proof.observation import (
 from picluster.core.conditions.working import compare_containers
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import format_duration
+from picluster.services.health.answers import ANY_PATH, SILENCE, Answer
 
 STARTING_S = 300.0
 """How long a program may give no answer, or an error, because it is starting."""

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.services.health.answers import Answer
 
 
 @frozen_dataclass
@@ -77,41 +78,6 @@ class ContainerView:
     is_starting: bool = False
     inside: InsideView | Unknown | None = None
     """This is None if the container has no process."""
-
-
-@frozen_dataclass
-class Answer:
-    """Holds what a client without a login gets, after the redirects that stay at the same place."""
-
-    is_given: bool
-    status: int = 0
-    """This is 0 for another protocol than HTTP."""
-    path: str = ""
-    """The redirects have led to this path. It is empty if they have not changed it, and `ANY_PATH` if it varies."""
-    leaves_for: str = ""
-    """The last redirect leads to this other host or port."""
-
-    @property
-    def is_working(self) -> bool:
-        """Whether an answer came, and was no server error (5xx)."""
-        return self.is_given and self.status < 500
-
-    @property
-    def is_served(self) -> bool:
-        """Whether the app itself has surely answered: with neither 5xx nor 404, which a proxy says for an unknown route."""
-        return self.is_working and self.status != 404
-
-    def __str__(self) -> str:
-        """Return the answer as a phrase for messages, such as `200 for /login` or `nothing`."""
-        if self.leaves_for:
-            return f"a redirect to {self.leaves_for}"
-        if not self.status:
-            return "no HTTP" if self.is_given else "nothing"
-        return f"{self.status} for {self.path}" if self.path not in ("", ANY_PATH) else str(self.status)
-
-
-ANY_PATH = "*"
-SILENCE = Answer(is_given=False)
 
 
 @frozen_dataclass

@@ -20,6 +20,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.site_paths import EXACT
+from picluster.services.health.answers import NON_HTTP_PORTS
 from picluster.services.links.calls import list_links
 from picluster.services.name_service.name_records import is_pihole
 from picluster.services.old_addresses.limits import list_limited_ports
@@ -27,8 +28,6 @@ from picluster.services.old_addresses.limits import list_limited_ports
 SCHEMES = {"http": 80, "https": 443}
 DNS_PORT = 53
 FIRST_RANDOM_PORT = 32_768
-NON_HTTP_PORTS = frozenset((53, 139, 445, 502, 514, 601, 1883, 2003, 3306, 5432, 5672, 6379, 6638, 8883, 9100, 11211, 27017))
-"""Nothing is sent to these ports. Valkey would log a request as an attack, and a printer would print it."""
 ADDRESS = re.compile(r"[\d.]+|.*:.*")
 HOST_AND_PORT = re.compile(r"(?<![\w.-])([A-Za-z][\w.-]*):(\d{1,5})\b")
 

@@ -8,9 +8,10 @@ from dataclasses import field
 from itertools import pairwise
 
 from picluster.apps.moves.proof.comparison import REFUSAL_STATUSES, STARTING_S, Finding
-from picluster.apps.moves.proof.observation import Answer, Entrance, Observation
+from picluster.apps.moves.proof.observation import Entrance, Observation
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import format_duration, join_with_and
+from picluster.services.health.answers import Answer
 
 PAUSE_S = 2.0
 WATCHED_ENTRANCES = 3

@@ -5,9 +5,6 @@ from dataclasses import replace
 from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
 from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
-    ANY_PATH,
-    SILENCE,
-    Answer,
     ContainerView,
     Endpoint,
     Entrance,
@@ -22,6 +19,7 @@ from picluster.apps.moves.proof.observation import (
 )
 from picluster.apps.moves.proof.observation_script import Search, parse_inside_views
 from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched_entrances, find_longest_gap_s
+from picluster.services.health.answers import ANY_PATH, SILENCE, Answer
 from tests.support.tables import cases
 
 OLD = FileView(100, 1, is_inherited=True)

@@ -15,7 +15,7 @@ from picluster.apps.moves.commands.old_proxy import GroupMember, find_machine_ad
 from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.proof.commands.container_observers import Views, observe_docker, observe_pis
 from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
-from picluster.apps.moves.proof.observation import Answer, Entrance, MountView, Observation, Part, Questions, Unknown
+from picluster.apps.moves.proof.observation import Entrance, MountView, Observation, Part, Questions, Unknown
 from picluster.apps.moves.proof.observation_script import Search
 from picluster.apps.moves.proof.questions import Machine, Move, MovingPart
 from picluster.apps.moves.proof.system.outage_client import OutageClient
@@ -27,6 +27,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.provision.commands.ssh_session import Session
+from picluster.services.health.answers import Answer
 
 LOGIN_ADDRESS = 'set -- $SSH_CONNECTION; echo "${3:-127.0.0.1}"'
 PARALLEL_REQUESTS = 8

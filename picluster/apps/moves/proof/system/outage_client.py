@@ -8,9 +8,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from picluster.apps.moves.proof.comparison import is_same_answer
-from picluster.apps.moves.proof.observation import SILENCE, Answer, Endpoint, Entrance, Observation
+from picluster.apps.moves.proof.observation import Endpoint, Entrance, Observation
 from picluster.apps.moves.proof.system.visitor import probe_entrance
 from picluster.apps.moves.proof.verdict import find_longest_gap_s
+from picluster.services.health.answers import SILENCE, Answer
 
 PROBE_INTERVAL_S = 0.5
 CONNECT_S = 1.0

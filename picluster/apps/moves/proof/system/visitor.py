@@ -5,22 +5,18 @@ from __future__ import annotations
 import http.client
 import socket
 import ssl
-from contextlib import closing
 from dataclasses import replace
-from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
-from picluster.apps.moves.proof.observation import ANY_PATH, SILENCE, Answer, Endpoint, Entrance, Unknown
+from picluster.apps.moves.proof.observation import Endpoint, Entrance, Unknown
+from picluster.services.health.answers import ANY_PATH, SILENCE, Answer
+from picluster.services.system.page_requests import visit_page
 
 CONNECT_S = 3.0
 GREETING_S = 0.5
 PAGE_S = 20.0
-MOST_REDIRECTS = 8
-PORTS = {"http": 80, "https": 443}
-HEADERS = {"User-Agent": "picluster", "Accept": "text/html,*/*", "Connection": "close"}
 DNS_QUERY = b"pc\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x09localhost\x00\x00\x01\x00\x01"
 """This asks for the address of localhost (RFC 1035, section 4.1)."""
 DNS_REFUSED = 5
-SAFE_URL_CHARACTERS = "%/:=&?~+!$,;'@()*[]"
 
 
 def probe_first_time(entrance: Entrance, endpoint: Endpoint) -> Answer | Unknown:
@@ -97,46 +93,10 @@ def _await_greeting(endpoint: Endpoint, connect_s: float) -> bytes | None:
 
 
 def _follow_redirects(entrance: Entrance, endpoint: Endpoint, connect_s: float) -> Answer:
-    """Request the entrance's page, and follow redirects on the same host. Return the last status, and where they led.
-
-    After `MOST_REDIRECTS`, the page counts as leading to itself.
-    """
+    """A route may redirect to the proxy's other port."""
     address = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     authority = entrance.name or f"{address}:{endpoint.port}".removesuffix(":80")
-    url = urlsplit(f"{entrance.scheme}://{authority}{entrance.path}")
-    for _ in range(MOST_REDIRECTS):
-        status, location = _request_page(url, endpoint, connect_s)
-        if not location:
-            path = url.path.partition(";")[0] or "/"
-            return Answer(True, status, "" if path == entrance.path else path)
-        target = urlsplit(urljoin(url.geturl(), location))
-        if target.hostname != url.hostname or target.scheme not in PORTS:
-            return Answer(True, status, leaves_for=target.netloc.rpartition("@")[2] or target.scheme)
-        if (target.scheme, target.port) != (url.scheme, url.port):
-            port = target.port or PORTS[target.scheme]
-            if not entrance.name and port != endpoint.port:
-                return Answer(True, status, leaves_for=f"its port {port}")
-            endpoint = Endpoint(endpoint.host, port)
-        url = target
-    return Answer(True, status, leaves_for="itself")
-
-
-def _request_page(url: SplitResult, endpoint: Endpoint, connect_s: float) -> tuple[int, str]:
-    """Send one GET for `url` to `endpoint`, and return the status and the location of a redirect, which is otherwise empty.
-    The server's certificate is not checked.
-
-    `connect_s` is the timeout for connecting only. Raises OSError if the connection fails.
-    """
-    with closing(http.client.HTTPConnection(endpoint.host, endpoint.port, connect_s)) as connection:
-        connection.connect()
-        connection.sock.settimeout(PAGE_S)
-        if url.scheme == "https":
-            # No secret is sent, and certificates at home are often signed by nobody whom this machine knows.
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
-            connection.sock = context.wrap_socket(connection.sock, server_hostname=url.hostname)
-        target = quote(f"{url.path or '/'}?{url.query}".removesuffix("?"), SAFE_URL_CHARACTERS, "latin-1")
-        connection.request("GET", target, headers={"Host": url.netloc, **HEADERS})
-        with connection.getresponse() as response:
-            return response.status, response.getheader("Location", "") if 300 <= response.status < 400 else ""
+    page = f"{entrance.scheme}://{authority}{entrance.path}"
+    return visit_page(
+        page, endpoint.host, endpoint.port, connect_s=connect_s, page_s=PAGE_S, may_change_port=bool(entrance.name)
+    )
