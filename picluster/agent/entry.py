@@ -22,6 +22,7 @@ from picluster.agent.loop import run_agent_loop
 from picluster.agent.messenger import Identity
 from picluster.agent.observation.entry import open_beacon, open_datagrams
 from picluster.agent.reloads import Reloads
+from picluster.agent.system.address_note import write_address_note
 from picluster.agent.system.control import ControlSocket
 from picluster.agent.system.executor_socket import AgentEnd, MakeGate
 from picluster.agent.system.order_file import OrderFile
@@ -72,8 +73,9 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         agent = Agent(settings, ports, identity, SystemRandom(), journal.log)
         cleanup.callback(agent.close)
         agent.listeners.append(lambda logged: supervisor.set_status(logged.event.text))
-        reloads = Reloads(partial(reread_configuration, path), agent.reconfigure)
+        reloads = Reloads(partial(reread_configuration, path), partial(reconfigure_agent, agent))
         reload = partial(reloads.request_reload, partial(report_refused_reload, agent))
+        write_address_note(settings.run_dir, settings.inventory)
         agent.start()
         if settings.mode is Mode.KERNEL:
             from picluster.agent.system.ruleset_watch import watch_ruleset  # noqa: PLC0415  Linux alone has netlink
@@ -205,6 +207,11 @@ def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -
 def reread_configuration(path: Path) -> AgentConfiguration:
     reload_time_zone()
     return read_configuration(path)
+
+
+def reconfigure_agent(agent: Agent, settings: AgentConfiguration) -> None:
+    agent.reconfigure(settings)
+    write_address_note(settings.run_dir, settings.inventory)
 
 
 def report_refused_reload(agent: Agent, refusal: str) -> None:

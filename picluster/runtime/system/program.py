@@ -76,9 +76,10 @@ def _run_container_command(command: str, service: str) -> int:
         return stop_container(service, settings) if command == "stop" else clean_up(service, settings)
     if unknown_keys:
         return _refuse_unknown(unknown_keys[0])
+    from picluster.runtime.system.network.addresses import use_present_addresses
     from picluster.runtime.system.start import start_container
 
-    return start_container(service, settings)
+    return start_container(service, use_present_addresses(service, settings))
 
 
 def _refuse_unknown(what: str) -> int:
