@@ -142,6 +142,7 @@ def _plan_rollback(
     group = ServiceGroup(last_update.name, members or whole_group.services)
     unsaved = (*updates[node].unsaved, *list_outside_data(inventory, whole_group))
     warnings = [] if keeps_data else describe_unrestored_data(whole_group, last_update.units, unsaved)
+    warnings += filter(None, [last_update.address_note])
     if other_nodes:
         warnings.append(f"{' and '.join(other_nodes)} will be skipped and will need picluster up afterwards")
     with_data = last_update.uses_data and not keeps_data

@@ -15,6 +15,8 @@ from urllib.parse import quote, urlsplit
 
 from picluster.core.model.containers import health_file
 from picluster.core.model.services import Check, CheckKind, StartingPage
+from picluster.services.health.answers import SILENCE, Answer
+from picluster.services.health.home_pages import HomePage
 
 LOOPBACK = "127.0.0.1"
 DNS_PORT = 53
@@ -38,6 +40,8 @@ def run_health_check(check: Check, *, quotes_output: bool = True) -> str:
     """
     if isinstance(check, StartingPage):
         return _look_for_starting_page(check)
+    if isinstance(check, HomePage):
+        return check.find_problem(visit_home_page(check))
     command = partial(_check_command, quotes_output=quotes_output)
     checkers: dict[CheckKind, Callable[[Check], str]] = {
         CheckKind.TCP: _check_tcp,
@@ -51,6 +55,18 @@ def run_health_check(check: Check, *, quotes_output: bool = True) -> str:
         return f"no response within {check.timeout_s} s: {_describe_target(check)}"[:LONGEST_NOTE]
     except (OSError, UnicodeError) as error:
         return f"{getattr(error, 'strerror', None) or error}: {_describe_target(check)}"[:LONGEST_NOTE]
+
+
+def visit_home_page(page: HomePage) -> Answer:
+    """Return what a visitor gets. Without a valid answer in time, that is `SILENCE`."""
+    from http.client import HTTPException  # noqa: PLC0415  saves memory where no check needs it
+
+    from picluster.services.system.page_requests import visit_page  # noqa: PLC0415  as above
+
+    url = urlsplit(page.target[0])
+    with suppress(OSError, HTTPException, ValueError):
+        return visit_page(url.geturl(), str(url.hostname), url.port or 0, connect_s=page.timeout_s, page_s=page.timeout_s)
+    return SILENCE
 
 
 def _describe_target(check: Check) -> str:

@@ -139,7 +139,7 @@ class Deployment:
         each node has missed, and the failures of the clean-up.
         """
         results = [(update, update.carry_out(context, ready, self.facts)) for update in self.updates]
-        failed_apps = {update.compose_app for update, ending in results if ending.failure}
+        failed_apps = {update.compose_app for update, ending in results if ending.failure and not ending.is_kept}
         old_apps = {app: held.apps[app] for held in self.held.values() for app in held.apps if app in failed_apps}
         left_out: dict[str, tuple[Change, ...]] = {}
         clean_ups: dict[str, CleanUp] = {}

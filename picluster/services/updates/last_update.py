@@ -42,3 +42,5 @@ class LastUpdate:
     """How many files of the data were written since the update."""
     newest: tuple[str, ...] = ()
     """The paths of the few files that were written last, those in mounts first."""
+    address_note: str = ""
+    """A note for the owner if the services have got another address, which stays."""

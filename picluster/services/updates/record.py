@@ -159,6 +159,7 @@ class TrialResult:
 
     verdict: Verdict
     reason: str = ""
+    """Why the new version has failed. With `PROVEN`, it was kept nevertheless."""
     lines: tuple[str, ...] = ()
     """The last lines of output of the program that failed."""
     notes: tuple[str, ...] = ()
@@ -189,6 +190,8 @@ class TrialOptions:
     """The owner agrees that some data cannot go back."""
     first: bool = False
     """No other node has tried the update yet, so it is watched for the whole `watch_s`."""
+    keep: bool = False
+    """The new version stays even if it fails, so it is not watched after its first answer."""
 
     def as_arguments(self) -> tuple[str, ...]:
         """Return the names of the options that are set, for the command line of the node's program."""

@@ -63,6 +63,10 @@ class UpdateOutcome:
     """What messages call these services, such as their app."""
     tags: tuple[str, ...] = ()
     """A text such as `1.25.4 → 1.25.5` for each image whose tag changes, with the service if there are several."""
+    undoes: bool = True
+    """Whether the new version is undone if it fails."""
+    is_kept: bool = False
+    """Whether the new version has failed, and all nodes keep it."""
 
     @property
     def subject(self) -> str:
@@ -149,7 +153,7 @@ class Rollout:
         """
         trial_nodes = list(tried or self._find_trial_nodes(group, nodes)[0])
         untried_nodes = list(nodes)
-        options = TrialOptions(rehearse=rehearses)
+        options = TrialOptions(rehearse=rehearses, unsaved=not outcome.undoes, keep=not outcome.undoes)
         for name in trial_nodes:
             result = tried[name] if tried else self._run_trial(group, name, outcome, options)
             if result.verdict is Verdict.UNSAVED:
@@ -168,13 +172,17 @@ class Rollout:
                 outcome.is_undone = True
                 break
             outcome.updated.append(name)
+            if result.reason and not outcome.undoes:
+                outcome.failure = _describe_kept_failure(result, name, outcome, group)
+                outcome.is_kept = group.run is RunMode.ONCE or not untried_nodes
+                break
         if not outcome.updated and not outcome.failure:
             other_nodes = self._find_other_active_nodes(group, nodes)
             outcome.is_tried = any(self._fetch_installed_digest(group, name) in digests for name in other_nodes)
             if follows or (other_nodes and not outcome.is_tried) or not nodes:
                 fix = f"Run this again and include {' and '.join(other_nodes)}" if other_nodes else "Run this again"
                 outcome.failure = f"{outcome.subject} is unchanged because no node has tested the change. {fix}"
-        if outcome.failure:
+        if outcome.failure and not outcome.is_kept:
             self.send_each(untried_nodes, FinishUpdate(group.name, outcome.id, Conclusion.OLD))
             return
         conclusion = Conclusion.FOLLOW if follows and group.run is RunMode.ONCE else Conclusion.NEW
@@ -209,9 +217,8 @@ class Rollout:
             """Stage and try the update if this is the node of the trial, and otherwise only stage it."""
             if node.name == trial_node:
                 self._upload_offer(node, shell, offers[trial_node])
-                trial_results[trial_node] = self.send(
-                    node, shell, TryUpdate(group.name, outcome.id, TrialOptions(stage=True, first=True))
-                )
+                options = TrialOptions(stage=True, first=True, unsaved=not outcome.undoes, keep=not outcome.undoes)
+                trial_results[trial_node] = self.send(node, shell, TryUpdate(group.name, outcome.id, options))
             else:
                 self._stage_update(node, shell, offers[node.name])
 
@@ -368,6 +375,11 @@ def _raise_failures(failures: Mapping[str, str]) -> None:
 def _belongs_to_group(view: ServiceView, group: ServiceGroup) -> bool:
     """Return whether the service is in the group or in one of its apps, whose installed version may have other parts."""
     return any(view.name == service.name or view.app_name == service.app_name for service in group.services)
+
+
+def _describe_kept_failure(result: TrialResult, node: str, outcome: UpdateOutcome, group: ServiceGroup) -> str:
+    text = f"{outcome.subject} keeps its new version, which has failed on {node}: {result.reason}"
+    return "\n".join([text, *(f"| {line}" for line in result.lines), f"To go back: picluster rollback {group.app_name}"])
 
 
 def describe_failure(

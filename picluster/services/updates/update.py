@@ -16,6 +16,7 @@ from picluster.provision.versions import AppVersion, Version
 from picluster.services.containers.image_tags import get_image_version
 from picluster.services.containers.install import find_installed_image_id, image_marker_path
 from picluster.services.install.service_resources import LIST
+from picluster.services.updates.addresses import describe_new_address
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem
 from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
@@ -34,6 +35,8 @@ class UpdateContext:
     rehearses: bool = True
     keep_image: Callable[[str, str, Facts], bool] = lambda _reference, _manifest, _facts: False
     """This makes later runs choose the image with this manifest again, and returns whether they will."""
+    undoes: bool = True
+    """Otherwise a new version is not rehearsed, and stays if it fails. The earlier one is still kept for a rollback."""
 
 
 @frozen_dataclass
@@ -168,11 +171,16 @@ class Update:
         """
         group = self.restarted_group
         names = tuple(service.name for service in self.changed)
-        outcome = UpdateOutcome(names, context.id, reloads=self.reloads, title=self.subject, tags=self._describe_tags())
+        outcome = UpdateOutcome(
+            names, context.id, reloads=self.reloads, title=self.subject, tags=self._describe_tags(), undoes=context.undoes
+        )
         offers = {node: self._make_offer(node, context.id) for node in self.changes if node in ready}
         absent = sorted({node for volume in group.volumes if volume.is_copied for node in volume.nodes} - {*ready})
-        rehearses = context.rehearses and not self.only_changes_settings
+        rehearses = context.rehearses and context.undoes and not self.only_changes_settings
         context.rollout.update(group, offers, outcome, rehearses=rehearses, at_once=self._can_begin_at_once())
+        if outcome.failure:
+            notes = (describe_new_address(names, self.old[node].inventory, self.new[node].inventory) for node in offers)
+            outcome.notes += filter(None, dict.fromkeys(notes))
         are_pinned = outcome.is_undone and self._pin_old_images(context, outcome, facts)
         if outcome.is_undone and any(
             isinstance(step, LoadImage) and is_built_image(step.reference) for step in self.list_steps()

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 from types import SimpleNamespace
+from urllib.parse import urlsplit
 
 from picluster.agent.requests import CheckResult, RestartService, UpdateEnded, Updating
 from picluster.core.model.service_notes import note_path
@@ -25,6 +26,8 @@ from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
 from picluster.runtime.places import log_path
+from picluster.services.health.answers import SILENCE, Answer
+from picluster.services.health.home_pages import HomePage
 from picluster.services.updates.items import FileItem
 from picluster.services.updates.node_paths import PROGRAM, RECORDS, RUN, run_path
 from picluster.services.updates.record import TrialOptions, UpdateRecord, UpdateVolume, offer_stamp_name
@@ -63,6 +66,8 @@ class Behaviour:
     works: object = lambda: True
     ports: object = None
     """The node's ports at which it answers, if not the one in `PORTS`."""
+    status: object = lambda _age_s: 200
+    """Gives the status of its home page at this age."""
 
 
 @dataclass
@@ -240,6 +245,7 @@ class PlayedPi:
             ("fetch_local_status", self._report_status, agent_calls),
             ("lease_end_ns", lambda _service: inf if self.has_address else 0, agent_calls),
             ("run_health_check", self._check, units),
+            ("visit_home_page", self._visit, units),
             ("renew_health", lambda _container, _most_age_s: 0.0, units),
             ("Node", lambda: self.node, actions),
             ("CopiedFiles", partial(CopiedFiles, place=self.copies), data),
@@ -263,14 +269,24 @@ class PlayedPi:
         is_up = unit.state == "active running" and self.clock.passed_s >= unit.since_s + behaviour.answers_s
         return is_up and behaviour.works()
 
+    def _find_listener(self, address, port):
+        """Containers start at the address that the node's inventory has."""
+        floating = load_installed(self.node.read_text(INVENTORY)).configuration.find_address("web")
+        for name in self.serving if address in ("", "127.0.0.1", str(floating.address)) else ():
+            ports = self._behaviour_of(self.units[name]).ports
+            if port in ((PORTS[name],) if ports is None else ports):
+                return self.units[name]
+        return None
+
     def _check(self, check):
-        open_ports = [
-            port
-            for name in self.serving
-            for ports in (self._behaviour_of(self.units[name]).ports,)
-            for port in ((PORTS[name],) if ports is None else ports)
-        ]
-        return "" if int(check.target[0]) in open_ports else "refused"
+        if isinstance(check, HomePage):
+            return check.find_problem(self._visit(check))
+        return "" if self._find_listener(check.at, int(check.target[0])) else "refused"
+
+    def _visit(self, page):
+        url = urlsplit(page.target[0])
+        unit = self._find_listener(url.hostname, url.port)
+        return Answer(True, self._behaviour_of(unit).status(self.clock.passed_s - unit.since_s)) if unit else SILENCE
 
     def _enter(self, unit, state):
         unit.state = state

@@ -25,7 +25,7 @@ PROVEN, UNDONE = (
 )
 
 
-def decided(service, answers, calls, outside=(), agrees=True, **more):
+def decided(service, answers, calls, outside=(), agrees=True, undoes=True, **more):
     """pi2 holds the address. `answers` are those of the trials, by node."""
     view = ServiceView("home", service.unit, service.run, "web", (ServiceNodeView("pi2", ServiceState.RUNNING),))
     web = FloatingView("web", "192.0.2.50", NODES, "pi2")
@@ -38,12 +38,12 @@ def decided(service, answers, calls, outside=(), agrees=True, **more):
             do, _name, *words = line.split()[len(PROGRAM) : -1]
             assert words.pop() == "id=first"
             calls.append(" ".join((node.name, do, *words)))
-            answer = PROVEN if "unsaved" in words else answers[node.name] if do == "try" else {"result": True}
+            answer = PROVEN if "unsaved" in words and undoes else answers[node.name] if do == "try" else {"result": True}
             return 0, [json.dumps({"say": "busy"}), json.dumps(answer)]
 
         return Answering(program=program)
 
-    ending = UpdateOutcome(("home",), "first")
+    ending = UpdateOutcome(("home",), "first", undoes=undoes)
     with NodePool(enter, Heard().prompts()) as pool:
         Rollout(pool, inventory_of(*NODES), "me", pytest.fail, lambda _question: agrees).try_and_conclude(
             ServiceGroup("home", (service,), outside), NODES, ending, rehearses=True, **more

@@ -320,7 +320,7 @@ def test_a_successor_follows_when_the_data_has_arrived(pi, monkeypatch, arrives_
 
 @pytest.mark.parametrize("verdict", [Verdict.REFUSED, Verdict.PROVEN, None])
 def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, verdict):
-    def rehearse(_update, _report):
+    def rehearse(_update, _report, _pages):
         if verdict is None:
             raise OSError("no room")
         return TrialResult(verdict, notes=("rehearsed",))

@@ -24,6 +24,7 @@ from picluster.errors import BackupError, CopyTooLargeError
 from picluster.runtime.places import INSIDE
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import UnitFile, build_unit
+from picluster.services.health.home_pages import WorkingPage
 from picluster.services.links.peers import list_linked_hosts
 from picluster.services.logs.program_log import COPY_LOGS
 from picluster.services.rehearsals.copy_settings import copy_service, list_node_mounts, list_rehearsal_gaps
@@ -107,7 +108,9 @@ class SecondCopy:
         self._restarts: dict[str, tuple[int, float]] = {}
         """The count of restarts and the time of the next, for each unit that the executor would restart."""
 
-    def start_once(self, watch_s: float, say: Callable[[str], None]) -> CopyResult:
+    def start_once(
+        self, watch_s: float, say: Callable[[str], None], working_pages: Sequence[WorkingPage] = ()
+    ) -> CopyResult:
         """Start the copies without any restart, watch them for up to `watch_s`, remove them, and return the result.
 
         This is for data and versions that are in doubt: a second start may skip the migration that has failed. `say`
@@ -116,7 +119,9 @@ class SecondCopy:
         self._remove_leftovers(say)
         with self._install_temporarily():
             progress = StartProgress(say, self._list_volume_paths())
-            trials = create_trials(self._list_copies(), progress, watch_s, restarts=False, ask=self._run_check)
+            trials = create_trials(
+                self._list_copies(), progress, watch_s, restarts=False, ask=self._run_check, working_pages=working_pages
+            )
             return self._run_trials(trials, progress, lambda: None)
 
     def simulate_takeover(

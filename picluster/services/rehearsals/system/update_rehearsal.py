@@ -17,6 +17,7 @@ from picluster.core.model.services import Service
 from picluster.errors import GaveWayError, PiclusterError
 from picluster.inventory.groups import ServiceGroup, group_of
 from picluster.inventory.stored import load_installed
+from picluster.services.health.home_pages import WorkingPage
 from picluster.services.logs.program_log import LINES
 from picluster.services.rehearsals.copy_settings import find_new_need
 from picluster.services.rehearsals.results import CopyResult
@@ -34,13 +35,13 @@ WATCH_S = 5
 REPEATS = 2
 
 
-def rehearse_update(update: UpdateRecord, say: Callable[[str], None]) -> TrialResult:
+def rehearse_update(update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage]) -> TrialResult:
     """Run the update's new version on a snapshot of the data, and return the verdict; `IDLE` if it cannot be rehearsed.
 
     A rehearsal that has given way or could not be set up is repeated. Raises PiclusterError or OSError. `say` receives
     progress messages.
     """
-    attempt = partial(retry_on_setup_error, partial(_rehearse_once, update, say), say, time.sleep)
+    attempt = partial(retry_on_setup_error, partial(_rehearse_once, update, say, working_pages), say, time.sleep)
     for _ in range(REPEATS):
         try:
             return attempt()
@@ -49,7 +50,7 @@ def rehearse_update(update: UpdateRecord, say: Callable[[str], None]) -> TrialRe
     return attempt()
 
 
-def _rehearse_once(update: UpdateRecord, say: Callable[[str], None]) -> TrialResult:
+def _rehearse_once(update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage]) -> TrialResult:
     """Rehearse the new version, and if it fails, the earlier one for comparison.
 
     The verdict is `PROVEN` if the new version works, and `REFUSED` if only the earlier one does. It is `IDLE`, with a note,
@@ -61,16 +62,16 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None]) -> TrialRes
     group = group_of(inventory.services, changed[0].name)
     skip_note = f"{' and '.join(dict.fromkeys(service.app_name for service in changed))} cannot be rehearsed"
 
-    def run_copies(services: Sequence[Service], items: Sequence[Item]) -> CopyResult:
+    def run_copies(services: Sequence[Service], items: Sequence[Item], pages: Sequence[WorkingPage]) -> CopyResult:
         """Start copies of the services once on fresh snapshots, with the files and images in `items`, and return the
         result."""
         with reserve_rehearsal_slot() as slot, create_temporary_snapshots(group.volumes) as place:
             judged = [service for service in services if service.name not in update.excused]
-            return SecondCopy(slot, inventory, judged, place, items).start_once(WATCH_S, say)
+            return SecondCopy(slot, inventory, judged, place, items).start_once(WATCH_S, say, pages)
 
     if obstacle := _find_update_obstacle(group):
         return TrialResult(Verdict.IDLE, notes=(f"{skip_note}, since {obstacle}",))
-    ending = run_copies(group.services, update.new)
+    ending = run_copies(group.services, update.new, working_pages)
     if not ending.reason:
         return TrialResult(Verdict.PROVEN)
     say(f"{ending.reason}; rehearsing the earlier version for comparison")
@@ -88,7 +89,8 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None]) -> TrialRes
     earlier = [find_installed_service(service) or service for service in earlier]
     if need := find_new_need(earlier, group.services):
         return TrialResult(Verdict.IDLE, notes=(f"{skip_note} because {need} now",))
-    if run_copies(earlier, ()).reason:
+    # A page that needs the network must not excuse a crash.
+    if run_copies(earlier, (), working_pages if ending.code is None else ()).reason:
         return TrialResult(Verdict.IDLE, notes=(f"{skip_note} because an offline copy fails with the earlier version too",))
     return TrialResult(
         Verdict.REFUSED,

@@ -15,6 +15,7 @@ from picluster.inventory.stored import StoredInventory
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import Version
 from picluster.services.layers.places import LAYER_FOLDERS
+from picluster.services.updates.addresses import describe_new_address
 from picluster.services.updates.items import ImageItem, is_owner_file
 from picluster.services.updates.last_update import LastUpdate
 from picluster.services.updates.node_paths import FAILED, SKIPPED
@@ -157,6 +158,7 @@ def _summarize_last_update(files: UpdateFiles, services: Sequence[str]) -> LastU
         has_files=any(map(is_owner_file, update.old)),
         written=len(written_files),
         newest=tuple(written_files[:SHOWN_FILES]),
+        address_note=describe_new_address(update.changed, update.inventory_before, files.read_inventory_text()),
     )
 
 

@@ -35,6 +35,7 @@ from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link, write_content
 from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
 from picluster.services.migrations import is_older_unit
+from picluster.services.updates.addresses import move_to_present_address
 from picluster.services.updates.items import (
     FileItem,
     ImageItem,
@@ -302,7 +303,7 @@ class UpdateFiles:
         inventory = read_installed(text)
         services = (service for service in (inventory.services if inventory else ()) if service.unit in update.units)
         found = (find_installed_service(service, self._node.state_path(""), self._node.locate("/")) for service in services)
-        return list(filter(None, found))
+        return move_to_present_address(filter(None, found), self.read_inventory_text())
 
     def put_containers(self, update: UpdateRecord, side: Side) -> None:
         """Give the node's inventory the containers of the old or the new version, if the update exchanges them."""
@@ -364,8 +365,11 @@ class UpdateFiles:
         services = (service for service in self._read_installed_services() if service.unit in update.units)
         return any(volume.name == name and volume.is_copied for service in services for volume in service.volumes)
 
+    def read_inventory_text(self) -> str:
+        return self._node.read_text(INVENTORY)
+
     def _read_installed_services(self) -> tuple[Service, ...]:
-        text = self._node.read_text(INVENTORY)
+        text = self.read_inventory_text()
         return load_installed(text).services if text else ()
 
     def _is_in_place(self, update: UpdateRecord) -> bool:

@@ -7,6 +7,7 @@ import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -18,11 +19,12 @@ from picluster.core.slow_starts import LONGEST_START_S, may_continue_start
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.runtime.places import log_path
+from picluster.services.health.home_pages import HomePage, WorkingPage, choose_home_page, find_working_pages
 from picluster.services.health.known_checks import apply_known_times, find_port_check, find_starting_page
 from picluster.services.logs.program_log import COPY_LOGS, LINES, SEARCHED_LINES, extract_program_lines
 from picluster.services.logs.remote.reader import read_program_lines
 from picluster.services.system.fresh_health import renew_health
-from picluster.services.system.health_checks import run_health_check
+from picluster.services.system.health_checks import run_health_check, visit_home_page
 from picluster.services.updates.port_choice import choose_port_check
 from picluster.services.updates.system.data import list_files_written_since
 from picluster.services.updates.trial import Trial, UnitState
@@ -115,6 +117,17 @@ class StartProgress:
         )
 
 
+def visit_running_pages(running: Sequence[Service], new: Sequence[Service]) -> tuple[WorkingPage, ...]:
+    """Return the home pages that work now. Nothing is sent to a service whose `new` version has a health check."""
+    checked = {service.name for service in new if service.check}
+    return find_working_pages((service for service in running if service.name not in checked), visit_home_page)
+
+
+def has_broken_page(service: Service, working_pages: Sequence[WorkingPage]) -> bool:
+    page = choose_home_page(service, working_pages)
+    return page is not None and bool(run_health_check(page))
+
+
 def create_trials(
     services: Sequence[Service],
     progress: StartProgress,
@@ -124,37 +137,40 @@ def create_trials(
     ask: Callable[[Service, Check], str] = lambda _service, check: run_health_check(check),
     has_port: Callable[[Service], bool] | None = None,
     running: Sequence[Service] | None = None,
+    working_pages: Sequence[WorkingPage] = (),
 ) -> dict[str, Trial]:
     """Return a new `Trial` for each service, by unit. `max_watch_s` shortens the time for which each is watched.
 
     With `restarts`, only a unit's next run counts. A service without a check is judged by its port, unless that is silent
-    already: on this node, or as `has_port` says. `running` has the versions that run now, if they are not `services`. The
-    trials call `ask` to run a check of a service. It returns the problem, or an empty string if the check passes.
+    already: on this node, or as `has_port` says. Its home page counts too, if it is among the `working_pages`. `running` has
+    the versions that run now, if they are not `services`. The trials call `ask` to run a check of a service. It returns the
+    problem, or an empty string if the check passes.
     """
+
+    def find_problem(service: Service, checks: Sequence[Check]) -> str:
+        return next(filter(None, (ask(service, check) for check in checks)), "")
+
+    def has_started(service: Service, port: Check | None, starting_pages: Sequence[Check]) -> bool:
+        return port is not None and not find_problem(service, [port, *starting_pages])
+
     running_by_name = {service.name: service for service in (services if running is None else running)}
     trials: dict[str, Trial] = {}
     for service in map(apply_known_times, services):
         port = find_port_check(service)
-        page = find_starting_page(service)
+        pages = list(filter(None, (find_starting_page(service), choose_home_page(service, working_pages))))
+        starting_pages = [replace(page, only_if_starting=True) if isinstance(page, HomePage) else page for page in pages]
         if has_port:
             check = service.check or (port if has_port(service) else None)
         else:
             check = service.check or choose_port_check(service, running_by_name.get(service.name), run_health_check)
-
-        def find_problem(check: Check, service: Service = service, page: Check | None = page) -> str:
-            return ask(service, check) or (ask(service, page) if page else "")
-
-        def is_listening(port: Check | None = port, find_problem: Callable[[Check], str] = find_problem) -> bool:
-            return port is not None and not find_problem(port)
-
         state = read_unit_state(service.unit)
         trials[service.unit] = Trial(
             service,
-            partial(find_problem, check) if check else None,
+            partial(find_problem, service, [check, *pages]) if check else None,
             service.watch_s if max_watch_s is None else min(max_watch_s, service.watch_s),
             state.invocation if restarts else "",
             [trial for trial in trials.values() if trial.service.name in service.after],
-            partial(progress.deserves_more_time, is_listening),
+            partial(progress.deserves_more_time, partial(has_started, service, port, starting_pages)),
             partial(renew_health, service_of_unit(service.unit) or service.unit.removesuffix(".service")),
             ending=state.ending,
         )

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from picluster.agent.requests import UpdateEnded
 from picluster.agent.system.control import ask
-from picluster.core.conditions.working import compare_containers, list_excused, observe_containers
+from picluster.core.conditions.working import list_excused, observe_containers
 from picluster.core.model.service_notes import note_path, seed_note_name
 from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import ServiceView
@@ -30,6 +30,8 @@ from picluster.inventory.stored import load_installed, read_installed
 from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.layer_places import is_replaced_by_update
+from picluster.services.health.home_pages import WorkingPage
+from picluster.services.updates.addresses import move_to_present_address
 from picluster.services.updates.node_paths import PREPARED
 from picluster.services.updates.record import DataState, Phase, Side, TrialOptions, TrialResult, UpdateRecord, Verdict
 from picluster.services.updates.system.agent_calls import (
@@ -46,15 +48,16 @@ from picluster.services.updates.system.agent_calls import (
     renew_hold_and_check_lease,
     restart_services,
 )
+from picluster.services.updates.system.baseline import Baseline
 from picluster.services.updates.system.data import PLACE, choose_version_for_data, list_volume_data
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.units import (
     StartProgress,
-    create_trials,
     read_last_log_lines,
     read_note,
     read_unit_state,
     systemctl,
+    visit_running_pages,
     watch_trials,
 )
 from picluster.services.updates.trial import Trial
@@ -193,8 +196,8 @@ class Updater:
             raise ProvisionError("no update is staged here; run picluster up again")
         is_running = any(read_unit_state(unit).is_active for unit in update.units)
         views = await_service_views() if is_running else fetch_service_views() or ()
-        services = _exclude_stopped(list_update_services(update), views)
-        earlier = _list_earlier_services(update, services, views)
+        services = self._move_to_present_address(_exclude_stopped(list_update_services(update), views))
+        earlier = self._move_to_present_address(_list_earlier_services(update, services, views))
         # A rollback is also for a service that has failed.
         is_held = update.data_from and earlier and earlier[0].run is RunMode.ONCE and not renew_hold_and_check_lease(earlier)
         if not services or not (is_held or any(read_unit_state(service.unit).is_active for service in earlier)):
@@ -203,11 +206,15 @@ class Updater:
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(read_unit_state(service.unit).can_reload for service in changed)
         notes = tuple(f"{name} did not work before either, so it is not checked" for name in update.excused)
+        bystanders = self._move_to_present_address(_find_bystanders(update, services, views))
+        running = self._files.list_running_versions(update)
+        baseline = Baseline(running, bystanders, visit_running_pages([*running, *bystanders], [*services, *bystanders]))
         if options.rehearse and not reloads and services[0].run is RunMode.ONCE:
-            rehearsal = self._rehearse(update)
+            rehearsal = self._rehearse(update, baseline.pages)
             if rehearsal.verdict is Verdict.REFUSED:
                 with self._files.hold_lock():
                     self._files.conclude(update, Side.OLD)
+                restart_services(_list_users_of_moved_proxy(earlier, services))
                 self._announce_outcome(
                     update, f"was not applied because its rehearsal failed: {rehearsal.reason}", is_undone=True
                 )
@@ -225,12 +232,13 @@ class Updater:
             notes += (f"{' and '.join(unsaved)} is too large to copy, so {consequence}",)
         with self._files.runtime_path("trial").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            bystanders = _find_bystanders(update, services, views)
             tried = changed if reloads else services
-            result = self._run_trial(
-                update, tried, _list_earlier_services(update, tried, views), bystanders, options, reloads=reloads
-            )
+            earlier = self._move_to_present_address(_list_earlier_services(update, tried, views))
+            result = self._run_trial(update, tried, earlier, baseline, options, reloads=reloads)
         return replace(result, notes=(*notes, *result.notes), unsaved=unsaved)
+
+    def _move_to_present_address(self, services: Iterable[Service]) -> list[Service]:
+        return move_to_present_address(services, self._files.read_inventory_text())
 
     def _back_up(self, services: Sequence[Service], paths: Collection[str]) -> str:
         """Back up the services that have volumes at these paths. Return the error message, or an empty string after
@@ -260,14 +268,14 @@ class Updater:
             known = {view.name for view in views if view.app == update.app}
             restart_services([part for part in _exclude_stopped(services, views) if not update.app or part.name in known])
 
-    def _rehearse(self, update: UpdateRecord) -> TrialResult:
+    def _rehearse(self, update: UpdateRecord, working_pages: Sequence[WorkingPage]) -> TrialResult:
         """Run the new version on a snapshot of the data, and return the result. An error becomes the verdict `IDLE` with a
         note."""
         from picluster.services.rehearsals.system.update_rehearsal import rehearse_update  # noqa: PLC0415  each start loads this module
 
         self._report_progress(f"rehearsing the new version of {_describe_subject(update)} on a snapshot of its data")
         try:
-            return rehearse_update(update, self._report_progress)
+            return rehearse_update(update, self._report_progress, working_pages)
         except ERRORS as error:
             return TrialResult(Verdict.IDLE, notes=(f"{_describe_subject(update)} could not be rehearsed: {error}",))
 
@@ -276,7 +284,7 @@ class Updater:
         update: UpdateRecord,
         services: Sequence[Service],
         earlier: Sequence[Service],
-        bystanders: Sequence[Service],
+        baseline: Baseline,
         options: TrialOptions,
         *,
         reloads: bool,
@@ -284,11 +292,10 @@ class Updater:
         """Restart or reload the services in the new version, and watch them. Commit the update if they work, or else undo
         it.
 
-        `earlier` are the services of the old version, and the `bystanders` are the app's other containers, which have to go
-        on working. Raises ProvisionError if there is no verdict, as when the address has left this node. With `reloads`, the
-        units are reloaded instead of restarted, and watched only briefly.
+        `earlier` are the services of the old version. Raises ProvisionError if there is no verdict, as when the address has
+        left this node. With `reloads`, the units are reloaded instead of restarted, and watched only briefly.
         """
-        is_short = reloads or not options.first
+        max_watch_s = 0 if options.keep else SHORT_WATCH_S if reloads or not options.first else None
         kept_units = tuple(unit for unit in update.running if read_unit_state(unit).is_active)
         update = replace(update, phase=Phase.TRIAL, proven_s=time.time(), running=kept_units)
         kept_names = [service.name for service in services if service.unit in kept_units]
@@ -296,12 +303,11 @@ class Updater:
         progress = StartProgress(self._report_progress, [volume.path for volume in update.volumes], is_saved=is_saved)
         judged = _exclude_services(services, update.excused)
         earlier_services = _exclude_services(earlier, update.excused)
-        running = self._files.list_running_versions(update)
-        create = partial(create_trials, progress=progress, max_watch_s=SHORT_WATCH_S if is_short else None, running=running)
+        create = partial(baseline.create_trials, progress=progress, max_watch_s=max_watch_s)
         # Apart, since no crash is excused by a database that was ready all the time.
         trials = create(_exclude_services(judged, kept_names), restarts=not reloads)
         trials |= create([service for service in judged if service.name in kept_names], restarts=False)
-        undo_trials = create_trials(_take_ports(earlier_services, running), StartProgress(self._report_progress, ()), 0)
+        undo_trials = baseline.create_undo_trials(earlier_services, StartProgress(self._report_progress, ()))
         for service in services:
             Path(note_path(seed_note_name(service.name))).unlink(missing_ok=True)
         self._report_progress(f"trying the new version of {_describe_subject(update)}")
@@ -319,7 +325,9 @@ class Updater:
                 on_answer = partial(self._report_first_answer, update, trials.values())
                 unit, reason = watch_trials(trials, progress, partial(renew_hold_and_check_lease, services), on_answer)
             if not reason:
-                unit, reason = _judge_bystanders(bystanders, services)
+                unit, reason = baseline.judge_bystanders(services)
+            if options.keep and reason not in ("", ADDRESS_LEFT) and not self.commit():
+                return self._keep_failed_version(update, services, unit, reason)
             reason = reason or self.commit()
         except ERRORS as error:
             unit = ""
@@ -332,7 +340,7 @@ class Updater:
                 Verdict.PROVEN, notes=(*_describe_unchecked_ports(trials.values()), *dict.fromkeys(seed_notes))
             )
         lines = read_last_log_lines(unit or services[0].unit, update.proven_s)
-        notes, problem = self._undo(earlier if update.app else services, bystanders, undo_trials, reason)
+        notes, problem = self._undo(earlier if update.app else services, baseline, undo_trials, reason)
         notes += [f"the earlier version does not work either: {problem}"] if problem else []
         self._announce_outcome(update, f"was rolled back: {reason}", is_undone=True)
         if reason == ADDRESS_LEFT or (
@@ -340,6 +348,11 @@ class Updater:
         ):
             raise ProvisionError(reason)  # no verdict: the other nodes go by the data that they find
         return TrialResult(Verdict.UNDONE, reason, lines, tuple(notes), is_down=bool(problem))
+
+    def _keep_failed_version(self, update: UpdateRecord, services: Sequence[Service], unit: str, reason: str) -> TrialResult:
+        release_hold(services, answer=False)
+        self._announce_outcome(update, f"was kept although it failed: {reason}")
+        return TrialResult(Verdict.PROVEN, reason, read_last_log_lines(unit, update.proven_s))
 
     def _begin_trial(
         self, update: UpdateRecord, services: Sequence[Service], options: TrialOptions, *, reloads: bool
@@ -407,7 +420,7 @@ class Updater:
         return ""
 
     def _undo(
-        self, services: Sequence[Service], bystanders: Sequence[Service], undo_trials: dict[str, Trial], reason: str
+        self, services: Sequence[Service], baseline: Baseline, undo_trials: dict[str, Trial], reason: str
     ) -> tuple[list[str], str]:
         """Bring the earlier version back with its data, restart it, and check that it works.
 
@@ -441,7 +454,7 @@ class Updater:
             restart_services(staying_services)
             problem = (
                 watch_trials(undo_trials, None, partial(renew_hold_and_check_lease, services))[1]
-                or _judge_bystanders(bystanders, services)[1]
+                or baseline.judge_bystanders(services)[1]
             )
         release_hold(services, answer=not problem)
         notes = [
@@ -481,9 +494,11 @@ def _list_earlier_services(update: UpdateRecord, services: Sequence[Service], vi
     return [earlier_by_name.get(service.name, service) for service in services]
 
 
-def _take_ports(services: Sequence[Service], running: Sequence[Service]) -> list[Service]:
-    ports = {service.name: service.ports for service in running}
-    return [replace(service, ports=ports.get(service.name, service.ports)) for service in services]
+def _list_users_of_moved_proxy(earlier: Sequence[Service], new: Sequence[Service]) -> list[Service]:
+    """Return the containers that admit only the reverse proxy's earlier address until their next start."""
+    proxies = {service.container.door for service in new if service.container} - {""}
+    users = (service for service in earlier if service.container and service.container.door not in ("", *proxies))
+    return list(users) if proxies else []
 
 
 def _describe_unchecked_ports(trials: Iterable[Trial]) -> Iterator[str]:
@@ -512,26 +527,6 @@ def _find_bystanders(update: UpdateRecord, services: Sequence[Service], views: S
     works = observe_containers(views)
     parts = (service for service in load_installed(update.inventory).services if service.app in apps)
     return [part for part in parts if part.unit not in update.units and works.get(part.name)]
-
-
-def _judge_bystanders(bystanders: Sequence[Service], services: Sequence[Service]) -> tuple[str, str]:
-    """Check that the app's containers outside the update still work. Return a failed unit and why, or two empty strings.
-
-    A broken one first gets a restart, since it may only have lost its connection to one of the restarted `services`.
-    """
-    before = {service.name: True for service in bystanders}
-    now = observe_containers(view for view in ((bystanders and fetch_service_views()) or ()) if view.name in before)
-    comparison = compare_containers(before, now)
-    if comparison.works:
-        return "", ""
-    broken = [service for service in bystanders if service.name in comparison.broken]
-    unobserved = [service for service in bystanders if service.name in comparison.unobserved]
-    progress = StartProgress(lambda _text: None, ())
-    trials = create_trials(broken, progress, None) | create_trials(unobserved, progress, 0, restarts=False)
-    for service in broken:
-        trials[service.unit].crashes_allowed = 1  # it may end once more before its restart
-    restart_services(broken)
-    return watch_trials(trials, None, partial(renew_hold_and_check_lease, services))
 
 
 def _exclude_stopped(services: Sequence[Service], views: Sequence[ServiceView]) -> list[Service]:
