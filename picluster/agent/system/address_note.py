@@ -20,8 +20,9 @@ def write_address_note(run_dir: Path, inventory: Inventory) -> None:
         if service.container and service.run is RunMode.ONCE and floating and floating.address.version == 4:
             fixed = [ports.at for ports in service.container.network.unmanaged_ports if ports.at]
             entries[service.name] = PresentAddresses(str(floating.address), service.container.door, fixed)
-    try:
-        write_atomically(run_dir / NOTE_NAME, json.dumps(entries).encode(), 0o644)
-    except OSError:
-        with suppress(OSError):
-            (run_dir / NOTE_NAME).unlink()
+    with suppress(OSError):
+        if entries:
+            write_atomically(run_dir / NOTE_NAME, json.dumps(entries).encode(), 0o644)
+            return
+    with suppress(OSError):
+        (run_dir / NOTE_NAME).unlink()
