@@ -22,8 +22,9 @@ def list_ports(query: PortQuery) -> Iterator[NeededPort]:
     for service in inventory.services:
         if query.node not in inventory.candidates(service) or service.describe_missing_data(query.node.name):
             continue
+        at = query.find_floating_address(service.address)
         if has_name_server(service) and any(peer.tunnel_end for peer in list_peers(inventory, service)):
-            yield NeededPort(TUNNEL_PORT, "udp", "links between apps", Use.REQUIRED)
+            yield NeededPort(TUNNEL_PORT, "udp", "links between apps", Use.REQUIRED, at=at)
         if service.unit == SLURM_UNIT:
             yield NeededPort(EPHEMERAL_PORTS[1], "tcp", "srun and MPI", Use.PEERS, first=EPHEMERAL_PORTS[0])
         if service.answers_at or (service.container and not service.container.uses_host_network):
@@ -31,7 +32,7 @@ def list_ports(query: PortQuery) -> Iterator[NeededPort]:
         for port in service.ports:
             if not port.at.startswith(("127.", "::1")):
                 is_public = str(port) == DHCP_PORT or service.unit.startswith(VPN_UNITS)
-                yield NeededPort(port.number, port.protocol, service.name, Use.ANYONE if is_public else Use.CLIENTS)
+                yield NeededPort(port.number, port.protocol, service.name, Use.ANYONE if is_public else Use.CLIENTS, at=at)
 
 
 PART = Ports(list_ports)

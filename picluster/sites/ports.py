@@ -21,7 +21,7 @@ def list_ports(query: PortQuery) -> Iterator[NeededPort]:
         return
     if node.name in reverse_proxy.candidate_names:
         for number in (*HTTP_PORTS, *(site.listen for site in sites.sites if site.listen)):
-            yield NeededPort(number, "tcp", "sites", Use.CLIENTS)
+            yield NeededPort(number, "tcp", "sites", Use.CLIENTS, at=query.find_floating_address(sites.address))
     if sites.public_domains and node.role is Role.MEMBER:
         members = tuple(other.name for other in inventory.nodes if other.role is Role.MEMBER)
         yield NeededPort(node.port + PORT_STEP, "tcp", "certificates", Use.REQUIRED, members)
@@ -35,7 +35,8 @@ def list_ports(query: PortQuery) -> Iterator[NeededPort]:
             yield NeededPort(agent_port(node), "tcp", "the reverse proxy's checks", Use.PEERS, reverse_proxy.candidate_names)
         is_remote = is_balanced or service.address != sites.address
         if is_remote and (service.container is None or service.container.uses_host_network):
-            yield NeededPort(site.port, "tcp", service.name, Use.REQUIRED, reverse_proxy.candidate_names)
+            at = "" if is_balanced else query.find_floating_address(service.address)
+            yield NeededPort(site.port, "tcp", service.name, Use.REQUIRED, reverse_proxy.candidate_names, at=at)
 
 
 PART = Ports(list_ports)

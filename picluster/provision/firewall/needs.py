@@ -37,6 +37,8 @@ class NeededPort:
     """The start of a range that ends with `number`, which is tested for all of it."""
     is_for_containers: bool = False
     """Whether the node's own containers may call it. They keep their addresses then, unlike those of other nodes."""
+    at: str = ""
+    """The IPv4 address at which it is called. Features leave it empty for the node's own."""
 
     @property
     def is_for_clients(self) -> bool:
@@ -57,6 +59,11 @@ class PortQuery:
     """The inventory's file."""
     inventory: Inventory
     node: Node
+
+    def find_floating_address(self, name: str | None) -> str:
+        """Return the IPv4 address with this name, or "" if there is none."""
+        floating = self.inventory.configuration.find_address(name or "")
+        return str(floating.address) if floating and floating.address.version == 4 else ""
 
 
 @frozen_dataclass

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.provision.firewall.needs import NeededPort
@@ -26,6 +26,7 @@ class UfwRule:
     protocol: str
     ports: str
     source: IPv4Network
+    destination: IPv4Network
     interface: str
 
     @property
@@ -36,6 +37,10 @@ class UfwRule:
         return (
             interface.startswith(self.interface[:-1]) if self.interface.endswith("+") else self.interface in ("", interface)
         )
+
+    def applies_at(self, address: str) -> bool:
+        """At an unknown address, which is empty, only a rule for all destinations applies."""
+        return IPv4Address(address) in self.destination if address else self.destination == ANYWHERE
 
     def is_about(self, port: NeededPort) -> bool:
         spans = (span.split(":") for span in self.ports.split(","))
@@ -51,19 +56,24 @@ class Ufw:
     accepts_by_default: bool = False
 
     def list_rules(self, port: NeededPort) -> Iterator[UfwRule]:
-        """Yield the rules for incoming packets to the port, in their order."""
+        """Yield the rules for incoming packets to the port, at whichever address, in their order."""
         for line in self.rules:
             with suppress(ValueError):
-                action, protocol, ports, _, source_ports, source, *_, way = line.partition(" comment=")[0].split()
+                action, protocol, ports, destination, source_ports, source, *_, way = line.partition(" comment=")[0].split()
                 direction, _, interface = way.partition("_")
-                rule = UfwRule(action.partition("_")[0], protocol, ports, IPv4Network(source, strict=False), interface)
+                from_network, to_network = (IPv4Network(text, strict=False) for text in (source, destination))
+                rule = UfwRule(action.partition("_")[0], protocol, ports, from_network, to_network, interface)
                 if direction == "in" and ":" not in action and source_ports == "any" and rule.is_about(port):
                     yield rule
 
     def find_rule(self, port: NeededPort, source: IPv4Network, interface: str) -> UfwRule | None:
         """Return the first rule that applies to all of these senders."""
-        rules = self.list_rules(port)
+        rules = (rule for rule in self.list_rules(port) if rule.applies_at(port.at))
         return next((rule for rule in rules if source.subnet_of(rule.source) and rule.applies_on(interface)), None)
+
+    def tells_apart(self, port: NeededPort, other_address: str) -> bool:
+        """Tell whether a rule applies at only one of the port's address and the other."""
+        return any(rule.applies_at(port.at) != rule.applies_at(other_address) for rule in self.list_rules(port))
 
     def allows(self, port: NeededPort, source: IPv4Network, interface: str) -> bool:
         rule = self.find_rule(port, source, interface)
@@ -73,15 +83,17 @@ class Ufw:
         """Tell whether the owner has closed a port that is not required, or has chosen its clients."""
         rule = self.find_rule(port, source, interface)
         has_chosen = port.is_for_clients and any(
-            other.ports != "any" and other.interface != BRIDGES for other in self.list_rules(port)
+            other.ports != "any" and other.interface != BRIDGES and other.applies_at(port.at)
+            for other in self.list_rules(port)
         )
         return has_chosen or (rule is not None and not rule.allows)
 
 
-def format_rules(action: str, network: IPv4Network, ports: Sequence[NeededPort]) -> Iterator[str]:
-    """Yield as few commands as possible. `action` is such as `allow`, `prepend allow` or `allow out`."""
+def format_rules(action: str, network: IPv4Network, ports: Sequence[NeededPort], at: str = "any") -> Iterator[str]:
+    """Yield as few commands as possible. `action` is such as `allow`, `prepend allow` or `allow out`. `at` is the
+    destination of incoming packets."""
     peer = "any" if network == ANYWHERE else str(network)
-    ends = f"to {peer}" if action.endswith("out") else f"from {peer} to any"
+    ends = f"to {peer}" if action.endswith("out") else f"from {peer} to {at}"
     for protocol in ("tcp", "udp"):
         ordered = sorted((port for port in ports if port.protocol == protocol), key=lambda port: port.first or port.number)
         numbers = list(dict.fromkeys(port.numbers for port in ordered))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from picluster.core.frozen import frozen_dataclass
@@ -39,6 +40,11 @@ class Target:
     ports: tuple[NeededPort, ...]
     peers: Mapping[str, str]
     """The addresses of the other nodes, as far as they are known."""
+
+    @property
+    def located_ports(self) -> list[NeededPort]:
+        """The ports, each with the address at which it is called."""
+        return [replace(port, at=port.at or self.own.address) for port in self.ports]
 
     def list_likely_sources(self, port: NeededPort) -> list[IPv4Network]:
         """Return the senders for which ufw's rules are read if there is no probe. The owner may have allowed each node."""
@@ -106,9 +112,9 @@ def judge_incoming(target: Target, arrivals: Mapping[str, Sequence[Arrival]]) ->
         return
     ufw = target.firewall.ufw
     own = target.own
-    by_rule: dict[tuple[str, IPv4Network], list[NeededPort]] = defaultdict(list)
+    by_rule: dict[tuple[str, IPv4Network, str], list[NeededPort]] = defaultdict(list)
     by_others = []
-    for port in target.ports:
+    for port in target.located_ports:
         seen = [
             arrival
             for sender, received in arrivals.items()
@@ -117,15 +123,23 @@ def judge_incoming(target: Target, arrivals: Mapping[str, Sequence[Arrival]]) ->
             and (port.senders is None or sender in port.senders)
             and (not port.is_for_clients or IPv4Address(arrival.source) in own.home)
         ]
+        if ufw and ufw.tells_apart(port, own.address):  # which is where the probes went
+            seen = []
         dropped = [IPv4Network(arrival.source) for arrival in seen if not arrival.has_passed]
         for source in dropped if seen else target.list_likely_sources(port):
             if ufw is None or ufw.allows(port, source, own.interface):
                 by_others += [port] if seen else []
             elif port.use is Use.REQUIRED or not ufw.is_left_to_owner(port, source, own.interface):
                 action = "prepend allow" if ufw.find_rule(port, source, own.interface) else "allow"
-                by_rule[action, ANYWHERE if port.use is Use.ANYONE else own.widen(str(source[0]))].append(port)
+                network = ANYWHERE if port.use is Use.ANYONE else own.widen(str(source[0]))
+                # A rule for all destinations would override what the owner has chosen for another one.
+                has_destinations = any(rule.destination != ANYWHERE for rule in ufw.list_rules(port))
+                is_floating = port.at != own.address
+                by_rule[action, network, port.at if has_destinations and is_floating else "any"].append(port)
     if by_rule:
-        rules = tuple(rule for (action, network), ports in by_rule.items() for rule in format_rules(action, network, ports))
+        rules = tuple(
+            rule for (action, network, at), ports in by_rule.items() for rule in format_rules(action, network, ports, at)
+        )
         yield Blockage(target.name, tuple(dict.fromkeys(port for ports in by_rule.values() for port in ports)), rules)
     yield from _judge_own_containers(target, [port for ports in by_rule.values() for port in ports])
     if by_others:
@@ -143,7 +157,7 @@ def _judge_own_containers(target: Target, offered: Sequence[NeededPort]) -> Iter
     senders = (target.own.home, *map(IPv4Network, target.peers.values()))
     ports = tuple(
         port
-        for port in target.ports
+        for port in target.located_ports
         if port.is_for_containers and ufw.find_rule(port, CONTAINERS, BRIDGE) is None
         if any((port.number, port.protocol) == (one.number, one.protocol) for one in offered)
         or any(ufw.allows(port, sender, target.own.interface) for sender in senders)

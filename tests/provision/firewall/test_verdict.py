@@ -48,6 +48,9 @@ REPLICATOR = NeededPort(7655, "tcp", "replicator", Use.REQUIRED)
 DNS = NeededPort(53, "udp", "dns", Use.CLIENTS)
 ALLOW_REPLICATOR = "ufw allow proto tcp from 192.168.1.0/24 to any port 7655 comment picluster"
 ALLOW_DNS = "ufw allow proto udp from 192.168.1.0/24 to any port 53 comment picluster"
+OWN, FLOATING = "192.168.1.23", "192.168.1.60"
+FLOATING_DNS = NeededPort(53, "udp", "dns", Use.CLIENTS, at=FLOATING)
+ALLOW_FLOATING_DNS = ALLOW_DNS.replace("to any", f"to {FLOATING}")
 
 
 def list_uses(more, node="pi3"):
@@ -70,12 +73,22 @@ def test_ports_follow_from_the_inventory(more, node, added):
     assert list_uses(more, node) - list_uses("", node) == added
 
 
+def test_a_port_is_needed_at_the_address_that_its_callers_use():
+    more = (
+        '[sites.diary]\nservice = "diary"\nport = 81\n[services.mqtt]\nunit = "m.service"\naddress = "web"\nports = ["1883"]'
+    )
+    inventory = load(INVENTORY + more, "home.toml")
+    ports = list_needed_ports(PortQuery(Path("/nowhere/home.toml"), inventory, inventory.node("pi1")))
+    floating = {port.number: port.at for port in ports if port.at}
+    assert floating == {80: "192.168.1.61", 443: "192.168.1.61", 81: FLOATING, 1883: FLOATING}
+
+
 def test_a_voter_needs_the_replicator_and_a_backend_its_port():
     assert {port for port, use in list_uses("") if use is Use.REQUIRED} == {"7651/tcp", "7655/tcp"}
 
 
-def rule(action, protocol, ports, source="0.0.0.0/0", end="in"):
-    return f"{action} {protocol} {ports} 0.0.0.0/0 any {source} {end}"
+def rule(action, protocol, ports, source="0.0.0.0/0", end="in", to="0.0.0.0/0"):
+    return f"{action} {protocol} {ports} {to} any {source} {end}"
 
 
 @pytest.mark.parametrize(
@@ -100,6 +113,18 @@ def rule(action, protocol, ports, source="0.0.0.0/0", end="in"):
         (DNS, [rule("deny", "any", "53")], False, []),
         (DNS, [rule("allow", "udp", "53", "192.168.1.5")], False, []),
         (DNS, [rule("allow", "any", "any", "192.168.1.21")], None, [(ALLOW_DNS,)]),
+        (DNS, [rule("allow", "udp", "53", to=OWN)], None, []),
+        (DNS, [rule("allow", "udp", "53", to=FLOATING)], False, [(ALLOW_DNS,)]),
+        (REPLICATOR, [rule("allow", "tcp", "7655", to=OWN)], None, []),
+        (REPLICATOR, [rule("deny", "any", "any", to=FLOATING), rule("allow", "tcp", "7655")], None, []),
+        (FLOATING_DNS, [], False, [(ALLOW_DNS,)]),
+        (FLOATING_DNS, [rule("allow", "udp", "53", to=OWN)], None, [(ALLOW_FLOATING_DNS,)]),
+        (FLOATING_DNS, [rule("allow", "udp", "53", to=OWN)], True, [(ALLOW_FLOATING_DNS,)]),
+        (FLOATING_DNS, [rule("deny", "udp", "53", to=OWN)], False, [(ALLOW_FLOATING_DNS,)]),
+        (FLOATING_DNS, [rule("allow", "udp", "53", to=FLOATING)], False, []),
+        (FLOATING_DNS, [rule("deny", "udp", "53", to=FLOATING), rule("allow", "udp", "53")], True, []),
+        (FLOATING_DNS, [rule("allow", "udp", "53", to=str(HOME))], True, []),
+        (FLOATING_DNS, [rule("allow", "udp", "53", to=str(HOME))], False, [()]),  # another firewall
     ],
 )
 def test_which_rules_are_offered(port, rules, has_passed, offered):
