@@ -42,7 +42,7 @@ LOOPBACK = ip_network("127.0.0.0/8")
 
 def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionPart]:
     """Yield the companion's thread that answers HAProxy, if the cluster has sites and is not in loopback mode."""
-    if _has_restricted_ports(place.inventory) and place.mode is not Mode.LOOPBACK:
+    if _may_restrict_ports(place.inventory) and place.mode is not Mode.LOOPBACK:
         yield CompanionPart("node addresses", partial(list_node_addresses, place.node.name, place.run_dir, agent))
     if (sites := place.inventory.setting(Sites)) is not None and place.mode is not Mode.LOOPBACK:
         yield CompanionPart("sites", partial(answer_haproxy, place, agent))
@@ -56,10 +56,10 @@ def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionP
         yield CompanionPart(name, partial(confirm_access_rules, place.node.name, agent, guard))
 
 
-def _has_restricted_ports(inventory: Inventory) -> bool:
-    sites = inventory.setting(Sites)
+def _may_restrict_ports(inventory: Inventory) -> bool:
+    """Any site counts: when it gets an access rule, its port closes to all nodes that are not listed yet."""
     is_limited = any(ports.senders is not None for ports in get_old_addresses(inventory).ports)
-    return is_limited or any(site.closes_port for site in (sites.sites if sites else ()))
+    return is_limited or inventory.setting(Sites) is not None
 
 
 def list_node_addresses(node: str, run_dir: Path, agent: AgentClient, file: Path = Path(NODE_ADDRESSES)) -> None:
@@ -76,7 +76,7 @@ def list_node_addresses(node: str, run_dir: Path, agent: AgentClient, file: Path
                 (run_dir / FIREWALL_REQUEST).touch()
                 written = text
         agent.rest(CACHE_S)
-        if written is not None:  # until then the ports are open, so the first list must be there before the first app
+        if written is not None:  # until then the other nodes are refused, so the first list must precede the first app
             agent.await_start_queue(FOLLOW_S)
             agent.wait(FOLLOW_S)
 

@@ -11,7 +11,6 @@ Each line has a condition, its subject or a hyphen, and a command of nft:
     slices - COMMAND         if the node has control groups of version 2
     slice NAME COMMAND       while this slice of systemd exists; @GROUP@ stands for the expression that matches its sockets
     heard VERSION COMMAND    for each address of another node, of IPv4 or IPv6; @ADDRESS@ stands for it
-    unheard - COMMAND        until the companion has listed those addresses for the first time
 
 Tables and chains are added by `add table` and `add chain`, since the loader removes all others. In place of a command, a
 comment can ask for what nft cannot do; see the functions below.

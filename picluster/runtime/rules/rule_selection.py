@@ -28,8 +28,8 @@ class Circumstances(NamedTuple):
     """Whether Podman has failed to restore its rules for a container that runs."""
     slices: Mapping[str, str] | None = None
     """For each slice that exists: its number, and the expression that matches its sockets. None: there can be none."""
-    heard: Sequence[str] | None = None
-    """The lines of the file with the other nodes' addresses, or None if there is no such file."""
+    heard: Sequence[str] = ()
+    """The lines of the file with the other nodes' addresses."""
 
 
 def select_commands(lines: Iterable[str], circumstances: Circumstances) -> list[str]:
@@ -48,7 +48,6 @@ def _expand_lines(lines: Iterable[str], circumstances: Circumstances) -> Iterato
             condition == "always"
             or (condition == "connected" and not circumstances.is_cut_off)
             or (condition == "slices" and circumstances.slices is not None)
-            or (condition == "unheard" and circumstances.heard is None)
             or (condition == "arrived" and subject in here)
             or (condition == "present" and (subject in here or subject not in away))
         ):
@@ -61,7 +60,7 @@ def _expand_lines(lines: Iterable[str], circumstances: Circumstances) -> Iterato
             number, _, expression = group.partition(" ")
             yield from (f"# {subject} {number}", command.replace(GROUP, expression, 1))
         elif condition == "heard" and (form := ADDRESS_FORMS.get(subject)):
-            addresses = (address for address in circumstances.heard or () if re.fullmatch(form, f"{address}."))
+            addresses = (address for address in circumstances.heard if re.fullmatch(form, f"{address}."))
             yield from (command.replace(ADDRESS, address, 1) for address in addresses)
         elif condition == "bridges":
             yield from (command.replace(BRIDGE, name, 1) for name in circumstances.interfaces if _is_owners_bridge(name))

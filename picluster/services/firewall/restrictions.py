@@ -113,8 +113,6 @@ def _format_frame(inventory: Inventory, vpn: Tunnel | None, *, has_ipv6: bool) -
     )
     if has_ipv6:
         yield RESTRICTED.rule("from_nodes", "meta nfproto ipv6 ether saddr @cards return")
-    if any(node.address is None for node in members):  # or the sites would be down until the companion has started
-        yield RESTRICTED.rule("from_nodes", "return", "unheard -")
     yield RESTRICTED.rule("from_nodes", "goto refuse")
 
 

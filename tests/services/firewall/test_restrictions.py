@@ -103,7 +103,7 @@ def test_a_pi_is_known_by_the_address_at_which_it_was_heard(house):
     text = BASE + format_app("notes", NOTES) + format_site()
     house.install(text, notes=HOST, heard=None)
     house.serve("pi1", "notes", 8000, service="notes")
-    assert house.ask("pi2", NOTES, 8000) == "notes"  # an upgrade loads the rules before the new companion runs
+    assert list_admitted(house, NOTES, 8000) == {"pi1"}
     for heard, admitted in (
         (["192.168.1.50"], "laptop"),
         (["192.168.1.12", "1.2.3.400", "0.0.0.0/0", "} ; flush ruleset"], "pi2"),

@@ -78,7 +78,7 @@ def _list_wanted_commands() -> list[str]:
             read_note(f"{STATE}/reload.{name}").endswith(" failed") for name in running if f"reload.{name}" in notes
         ),
         slices=find_slices(),
-        heard=read_note(NODE_ADDRESSES).split("\n") if os.path.exists(NODE_ADDRESSES) else None,
+        heard=read_note(NODE_ADDRESSES).split("\n"),
     )
     files = [RULES, *(f"{STATE}/ports.{name}" for name in running if f"ports.{name}" in notes)]
     lines = "\n".join(map(read_text, files)).split("\n")
