@@ -255,9 +255,9 @@ def check_packet_loss(examined: ExaminedNode, _evidence: Evidence) -> Iterator[F
 
 
 def check_firewall(evidence: Evidence) -> Iterator[Finding]:
-    """Yield a finding for each firewall that blocks a needed port, and for each agent that receives no datagrams from some
-    other running agent. Otherwise yield a good one, if at least two agents run."""
-    port_findings = list(_report_blocked_ports(evidence))
+    """Yield a finding for each firewall that has failed to load or blocks a needed port, and for each agent that receives no
+    datagrams from some other running agent. Otherwise yield a good one, if at least two agents run."""
+    port_findings = [*_report_failed_firewalls(evidence), *_report_blocked_ports(evidence)]
     nodes_with_agent = [examined for examined in evidence.patients if examined.snapshot is not None]
     unheard_peers: dict[str, list[str]] = defaultdict(list)
     for examined, other in permutations(nodes_with_agent, 2):
@@ -271,6 +271,15 @@ def check_firewall(evidence: Evidence) -> Iterator[Finding]:
     yield from port_findings
     if len(nodes_with_agent) > 1 and not unheard_peers and not port_findings:
         yield good("all running agents receive datagrams from each other")
+
+
+def _report_failed_firewalls(evidence: Evidence) -> Iterator[Finding]:
+    for examined in evidence.patients:
+        for name in FIREWALLS:
+            if (unit := examined.facts.units.get(name)) is not None and unit.active == "failed":
+                observation = f"{name} has failed, so your firewall rules may not be loaded"
+                fix = f"Start it again. If it still fails, journalctl -u {name} shows why"
+                yield bad(observation, fix, evidence.build_root_command(f"systemctl restart {name}"), examined.node)
 
 
 def _report_blocked_ports(evidence: Evidence) -> Iterator[Finding]:

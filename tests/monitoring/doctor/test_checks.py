@@ -293,6 +293,11 @@ CASES = [
         *("firewall", BAD, "receives nothing from", spoiled("pi2", lambda one: with_file(deaf(one), UFW, "ENABLED=yes\n"))),
         *("pi2", "ufw allow 7654/udp"),
     ),
+    Case(
+        *("firewall", BAD, "nftables.service has failed"),
+        facts(units={**HEALTHY.patients[1].facts.units, "nftables.service": UnitFact("loaded", "enabled", "failed")}),
+        *("pi2", "systemctl restart nftables.service"),
+    ),
     Case("clients", BAD, "unable to reach home on pi2", serving(replace(HOME, nodes=(BLOCKED,))), "pi2", "nft list ruleset"),
     Case("NetworkManager", WARNING, "each restart", signs(network_manager="[device]\nkeep-configuration=no\n"), "pi2"),
     Case(
