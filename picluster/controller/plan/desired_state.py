@@ -43,7 +43,7 @@ from picluster.provision.resources import Directory, LineInFile, Resource, TextF
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import Clock, HostName, Packages
 from picluster.provision.steps import ChangeUnit, Run
-from picluster.services.firewall.install import Firewall
+from picluster.services.firewall.install import Firewall, list_saved_rules_resources
 from picluster.services.install import desired_services
 from picluster.services.old_addresses import install as old_addresses
 from picluster.sites import taken_ports
@@ -75,6 +75,7 @@ def list_desired_resources(
         *desired_services.list_service_resources(context),
         *system_settings.resources(context),
         *network_settings.resources(context),
+        *list_saved_rules_resources(context),
         *firewall.list_activation(),
         record_closings(context, "ports", list_closings(inventory, node)),
         *agent.resources(context),

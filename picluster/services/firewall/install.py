@@ -7,11 +7,12 @@ from dataclasses import replace
 
 from picluster.agent.install import companion
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.inventory import Role
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.network_settings import PART
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
-from picluster.provision.resources import AbsentFile, Resource, TextFile
+from picluster.provision.resources import AbsentFile, Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect, RetiredUnit, Service
 from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.steps import Run
@@ -27,6 +28,8 @@ TRIGGER = f"{NAME}.path"
 SUBJECT = "packet rules"
 STAMP = "packet-rules"
 REMOVE_RULES = f"rm -f {RULES}; if [ -x {SCRIPT} ]; then {SCRIPT} restore; fi"
+SAVED_RULES = "picluster-saved-rules"
+SAVED_RULES_PROGRAM = "picluster.services.firewall.system.saved_file"
 
 
 @frozen_dataclass
@@ -91,3 +94,19 @@ class Firewall:
         yield rules
         yield Effect(PART, SUBJECT, "are no longer needed", STAMP, (rules,), (Run("sh", "-c", REMOVE_RULES),))
         yield AbsentFile(PART, SCRIPT, secret=True)
+
+
+def list_saved_rules_resources(context: NodeContext) -> Iterator[Resource]:
+    """Yield what keeps the owner's /etc/nftables.conf loadable. Each member needs it, since the gate is among those rules."""
+    if context.node.role is not Role.MEMBER:
+        return
+    program = build_standalone_program(SAVED_RULES_PROGRAM).encode()
+    yield LinkFile(companion.PART, f"/usr/local/libexec/{SAVED_RULES}", program, 0o755)
+    names = (f"{SAVED_RULES}.service", f"{SAVED_RULES}.path")
+    unit, trigger = (
+        TextFile(companion.PART, f"{companion.UNITS}/{name}", context.material.units[name].encode()) for name in names
+    )
+    yield from (unit, trigger)
+    drop_in = f"{companion.UNITS}/nftables.service.d/picluster.conf"
+    yield build_managed_file(companion.PART, drop_in, f"[Unit]\nWants={names[0]}\n")
+    yield Service(companion.PART, names[1], (trigger,))

@@ -1,1 +1,2 @@
-"""The program `picluster-firewall`. It runs with the system's Python, so it may use only the standard library."""
+"""The programs `picluster-firewall` and `picluster-saved-rules`. They run with the system's Python, so they may use only the
+standard library."""
