@@ -97,7 +97,7 @@ class Firewall:
 
 
 def list_saved_rules_resources(context: NodeContext) -> Iterator[Resource]:
-    """Yield what keeps the owner's /etc/nftables.conf loadable. Each member needs it, since the gate is among those rules."""
+    """Yield what keeps the owner's /etc/nftables.conf loadable. Each member needs it, if only because of the gate."""
     if context.node.role is not Role.MEMBER:
         return
     program = build_standalone_program(SAVED_RULES_PROGRAM).encode()
