@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
+from pathlib import Path
 from typing import Protocol
 from urllib.parse import urlencode
 
@@ -57,8 +58,9 @@ class HomeAssistant:
     PORT = 8123
     SENSOR = "sensor.household"
 
-    def __init__(self, address: str) -> None:
-        self._address, self._password, self._token = address, secrets.token_hex(8), ""
+    def __init__(self, address: str, secrets_folder: Path) -> None:
+        self._address, self._token = address, ""
+        self._password = (secrets_folder / "home-assistant-first-password").read_text().strip()
         self._client = {"client_id": f"http://{address}:{self.PORT}/"}
 
     def onboarding(self) -> dict[str, bool]:
@@ -67,8 +69,8 @@ class HomeAssistant:
 
     def onboard(self) -> None:
         """The steps of the first page, as a browser takes them."""
-        owner = {"name": "Owner", "username": "owner", "password": self._password, "language": "en"}
-        self._redeem(self._call("POST", "/api/onboarding/users", {**self._client, **owner}, READING_S)["auth_code"])
+        assert self.onboarding()["user"], "any visitor could create the owner's account"
+        self.log_in()
         for step in ("core_config", "analytics"):
             self._call("POST", f"/api/onboarding/{step}", {}, READING_S)
         self._call("POST", "/api/onboarding/integration", {**self._client, "redirect_uri": self._client["client_id"]})

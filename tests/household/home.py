@@ -143,7 +143,7 @@ class Home:
         # So long a version that hangs is waited for.
         self.edit("services.home-assistant", start_s=300, watch_s=None)
         self._place("home-assistant", keep_s)
-        self.assistant = clients.HomeAssistant(SERVICES["home-assistant"].address)
+        self.assistant = clients.HomeAssistant(SERVICES["home-assistant"].address, self.stage.desk / "home.secrets")
 
     def add_database(self, keep_s: int) -> None:
         (self.stage.desk / "compose.yml").write_text(COMPOSE)

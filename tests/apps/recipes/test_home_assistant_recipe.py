@@ -1,10 +1,12 @@
 """What the recipe does to Home Assistant's directory before each start. tests/machines has the real program."""
 
+import base64
 import json
 import subprocess
 import sys
 from dataclasses import replace
 
+import bcrypt
 import pytest
 
 from picluster.cli.main import main
@@ -12,6 +14,7 @@ from picluster.inventory.files import read_inventory
 from picluster.provision.node_context import NodeContext
 from picluster.provision.secrets import Secrets
 from picluster.services.install import desired_services
+from picluster.services.install.node_services import find_node_path
 from picluster.services.install.service_files import read_service_files
 from tests.provision.example_nodes import MATERIAL, NOW_S, TRIXIE
 
@@ -28,12 +31,47 @@ def home(tmp_path):
 
 
 def prepare(home):
-    command = [sys.executable, "-IS", home / "home-assistant/prepare.py", home / "config", "192.0.2.62"]
+    password = home / "home.secrets/home-assistant-first-password"
+    command = [sys.executable, "-IS", home / "home-assistant/prepare.py", home / "config", "192.0.2.62", password]
     return subprocess.run(command, check=True, capture_output=True, text=True).stderr
 
 
-def settings(home):
-    return json.loads((home / "config/.storage/core.config").read_text())["data"]
+def settings(home, key="core.config"):
+    return json.loads((home / "config/.storage" / key).read_text())["data"]
+
+
+def store(home, key, **data):
+    (home / "config/.storage").mkdir(exist_ok=True)
+    (home / "config/.storage" / key).write_text(json.dumps({"version": 1, "key": key, "data": data}))
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("users", [None, [{"id": "1", "is_owner": False}]])
+def test_a_home_without_an_owner_gets_one_with_the_generated_password(home, users):
+    if users:  # it has run, and nobody has opened its page
+        store(home, "auth", users=users, credentials=[], refresh_tokens=[])
+    assert prepare(home) == prepare(home) == ""
+    assert [user["is_owner"] for user in settings(home, "auth")["users"]] == [*([False] if users else []), True]
+    [login] = settings(home, "auth_provider.homeassistant")["users"]
+    password = (home / "home.secrets/home-assistant-first-password").read_bytes().strip()
+    assert bcrypt.checkpw(password, base64.b64decode(login["password"]))
+    assert (home / "config/.storage/auth_provider.homeassistant").stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize(("key", "data"), [("auth", {"users": [{"is_owner": True}]}), ("onboarding", {"done": ["user"]})])
+def test_a_home_with_an_owner_gets_no_further_account(home, key, data):
+    store(home, key, **data)
+    assert prepare(home) == ""
+    assert {path.name for path in (home / "config/.storage").iterdir()} == {key, "core.config"}
+    assert settings(home, key) == data
+
+
+@pytest.mark.needs("root")
+def test_it_does_not_start_if_a_visitor_could_become_its_owner(home):
+    (home / "home.secrets/home-assistant-first-password").unlink()
+    with pytest.raises(subprocess.CalledProcessError):
+        prepare(home)
 
 
 @pytest.mark.needs("root")
@@ -72,4 +110,6 @@ def test_its_node_files_are_on_the_node_and_not_in_the_container(home):
     context = NodeContext(inventory, inventory.nodes[0], replace(MATERIAL, service_files=files), TRIXIE, NOW_S)
     paths = {getattr(resource, "path", "") for resource in desired_services.list_service_resources(context)}
     assert {path for path, _ in inventory.services[0].files} <= paths
-    assert {mount.target for mount in inventory.services[0].container.mounts} == {"/config", "/run/dbus"}
+    password = "/run/secrets/first-password"
+    assert {mount.target for mount in inventory.services[0].container.mounts} == {"/config", "/run/dbus", password}
+    assert f'"{find_node_path(inventory.services[0], password)}"' in (home / "home-assistant/prepare.py").read_text()

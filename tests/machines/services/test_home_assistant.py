@@ -26,10 +26,11 @@ def report(home, service):
 @fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_a_counter_survives_a_takeover_and_a_broken_configuration_is_repaired(stage):
     registry = images.Registry(images.HOME_ASSISTANT, images.ZIGBEE2MQTT)
-    home, assistant = Home(stage, registry), clients.HomeAssistant(ASSISTANT)
+    home = Home(stage, registry)
     new(stage)
     put_cards_in(stage, *stage.names)
     home.add("home-assistant", address=ASSISTANT, zone="Europe/Berlin", nodes="pi1,pi2")
+    assistant = clients.HomeAssistant(ASSISTANT, stage.desk / "home.secrets")
     home.use_image(images.HOME_ASSISTANT)
     home.edit("volumes.home-assistant", keep="5 s", size_mb=200)
     home.edit("services.home-assistant", start_s=70)

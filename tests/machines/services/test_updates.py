@@ -36,7 +36,7 @@ def describe(home):
     home.edit("services.home-assistant", start_s=70, check=None)
     check = 'check = { http = "http://localhost:8123/" }\n'
     home.inventory.write_text(home.inventory.read_text().replace("start_s = 70\n", f"start_s = 70\n{check}"))
-    home.assistant = clients.HomeAssistant(ADDRESS)
+    home.assistant = clients.HomeAssistant(ADDRESS, home.stage.desk / "home.secrets")
 
 
 @contextmanager
