@@ -106,8 +106,9 @@ def test_a_link_in_the_volume_leads_to_no_file_of_the_pi(home):
 
 def test_its_node_files_are_on_the_node_and_not_in_the_container(home):
     inventory = read_inventory(home / "home.toml")
-    files = read_service_files(inventory, home / "home.toml", Secrets(home / "home.secrets")).files
-    context = NodeContext(inventory, inventory.nodes[0], replace(MATERIAL, service_files=files), TRIXIE, NOW_S)
+    files = read_service_files(inventory, home / "home.toml", Secrets(home / "home.secrets"))
+    material = replace(MATERIAL, service_files=files.files, service_secrets=files.secrets)
+    context = NodeContext(inventory, inventory.nodes[0], material, TRIXIE, NOW_S)
     paths = {getattr(resource, "path", "") for resource in desired_services.list_service_resources(context)}
     assert {path for path, _ in inventory.services[0].files} <= paths
     password = "/run/secrets/first-password"
