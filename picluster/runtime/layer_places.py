@@ -6,6 +6,7 @@
         old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
         other-NAME/       a layer of another architecture, or one from Docker for another image
         aside-TIME/       a layer that a fresh one has replaced. Only the owner deletes it
+        aside-leftovers-DIGEST/files   the pid and lock files that were taken from `current` after a failed start
 
 picluster 0.9.0 replaced layers without the owner's asking, and may have left these:
 
@@ -21,6 +22,7 @@ REPLACED_PREFIX = "old-"
 ASIDE_PREFIX = "aside-"
 ASIDE_TIME = "%Y-%m-%d-%H%M%S"
 """In UTC. A number follows if the name is taken."""
+LEFTOVERS_PREFIX = f"{ASIDE_PREFIX}leftovers-"
 FRESH_REQUESTS = "/run/picluster-fresh"
 """A file with a container's name makes its next start on this node set the layer aside."""
 BY_OWNER = "owner"

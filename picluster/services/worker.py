@@ -178,8 +178,8 @@ def _check_and_report(
             problem = run_check(replace(check, target=(str(ports[0]),))) if ports else ""
     else:
         return
-    if not problem and service.app and state.run_dir:
-        mark_answered(state.run_dir, service.name)
+    if service.container and state.run_dir:
+        mark_answered(state.run_dir, service.name, has_answered=not problem)
     watch.ask(CheckResult(service.name, reported_problem, passed=not problem, port=state.called_port))
 
 

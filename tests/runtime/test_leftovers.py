@@ -1,21 +1,27 @@
-"""What is removed from the layer of a container that has exited before it answered."""
+"""What is removed from the layer of a container that has failed to start."""
 
 import json
 import os
+import shutil
 import stat
+import time
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 import pytest
 
 from picluster.core.model.service_notes import answer_mark_name
-from picluster.runtime.places import ANSWER_MARK
+from picluster.provision.remote.edits.kept_layers import find_layers, stage_files
+from picluster.provision.remote.node import Node
+from picluster.runtime.places import ANSWER_MARK, RUN_BEGAN, SILENCE_MARK
 from picluster.runtime.system import program
 from picluster.runtime.system.layers.leftovers import remove_leftovers
 from picluster.services.logs.program_log import extract_program_lines
 from picluster.services.system.answer_marks import mark_answered
 from tests.runtime import test_layers
 from tests.runtime.test_layers import app  # noqa: F401
+from tests.support.tables import cases
 
 # ruff: noqa: F811, S108
 
@@ -77,6 +83,25 @@ def test_only_what_names_a_dead_process_goes_and_each_removal_is_logged(tmp_path
     assert extract_program_lines(journal) == ["no database"], "they do not hide why it has exited"
 
 
+def test_what_was_removed_is_listed_and_can_be_restored(tmp_path):
+    numbers = {"/app/state/next.pid": b"4711\n", "/app/patients/17/pid": b"88213"}
+    write(files := tmp_path / "srv/_layers/app/current/files", numbers)
+    (files / "app/patients").chmod(0o710)
+    remove_leftovers("app", f"{tmp_path}/srv/./_layers/app")
+    shutil.rmtree(files / "app")
+    for _ in range(3):  # the starts that fail next
+        write(files, {"/app/state/next.pid": b"1000\n"})
+        remove_leftovers("app", f"{tmp_path}/srv/./_layers/app")
+    node, folder = Node(tmp_path), "/_layers/app/current/files"
+    request = {"layers": {"app": {"/": folder}}, "folders": [folder], "directory": "/"}
+    pieces = [piece for _, piece in find_layers(node, ["/srv"], request["layers"])]
+    assert len(pieces) == 2, "a crash loop adds only one"
+    [piece] = (piece for piece in pieces if Path(piece["files"], "app/patients").exists())
+    stage_files(node, piece, tmp_path / "srv", staged := tmp_path / "staged", request)
+    assert {path: (staged / f"0{path}").read_bytes() for path in numbers} == numbers
+    assert stat.S_IMODE((staged / "0/app/patients").stat().st_mode) == 0o710
+
+
 @pytest.mark.parametrize("link", ["_layers", "_layers/app", "_layers/app/current", "_layers/app/current/files", "run"])
 def test_no_link_leads_out_of_the_layer(tmp_path, link):
     path = "_layers/app/current/files/run"
@@ -109,35 +134,49 @@ def test_the_runtime_looks_for_the_mark_that_a_check_leaves():
     assert ANSWER_MARK.format("app") == f"/run/picluster/{answer_mark_name('app')}"
 
 
+def test_a_failed_check_has_its_mark_too():
+    assert SILENCE_MARK.format("app") == f"/run/picluster/{answer_mark_name('app', has_answered=False)}"
+
+
+PORT = {"ports": [[80, 80, 1, "tcp", ""]]}
+
+
 class TestWithPodman:
     pytestmark = test_layers.pytestmark
 
-    @pytest.mark.parametrize(
-        ("ending", "answers", "is_removed"),
-        [
-            ("exit 1", "never", True),
-            ("exit 0", "never", True),
-            ("exit 1", "in an earlier run", True),
-            ("exit 1", "in this run", False),
-            ("exit 137", "never", False),
-            ("stop", "never", False),
-        ],
+    @cases(
+        "ending, run_s, more, probe, is_removed",
+        {
+            "a worker fails at once": ("exit 1", 0, {}, "", True),
+            "a worker crashes later": ("exit 1", 15, {}, "", False),
+            "a job has done its work": ("exit 0", 0, {}, "", False),
+            "a server gives up quietly": ("exit 0", 0, PORT, "", True),
+            "a slow server fails": ("exit 1", 15, PORT, "", True),
+            "a slow server in the node's network fails": ("exit 1", 15, {}, "fails", True),
+            "its port is never used, and it crashes later": ("exit 1", 70, PORT, "fails", False),
+            "it has answered in an earlier run": ("exit 1", 0, PORT, "passed earlier", True),
+            "it has answered": ("exit 1", 0, PORT, "passes", False),
+            "it is killed": ("exit 137", 0, {}, "", False),
+            "it is stopped": ("stop", 0, PORT, "", False),
+        },
     )
-    def test_they_go_only_after_an_exit_without_an_answer(self, app, ending, answers, is_removed):
+    def test_they_go_only_after_a_start_that_fails(self, app, ending, run_s, more, probe, is_removed):
         run = partial(app.run, mounts='"data/photos:/data"', options='"--rm=false"')
         script = app.podman.script
         (run_dir := script.root / "run/picluster").mkdir(parents=True, exist_ok=True)
-        if answers == "in an earlier run":
+        if probe == "passed earlier":
             mark_answered(run_dir, "app")
         line = f"echo 1 >/server.pid; echo 1 >/data/mounted.pid; echo mine >/note; {ending.replace('stop', ':')}"
         with suppress(AssertionError):
             run(line)
-        if answers == "in this run":
-            mark_answered(run_dir, "app")
+        if probe in ("passes", "fails"):
+            mark_answered(run_dir, "app", has_answered=probe == "passes")
         if ending == "stop":
             script.write("run/picluster-container.app", "stopped\n")
-        preparations = [["layer", f"{app.volume}/./_layers/app", ""]]
-        settings = {"image": app.image, "podman": [], "preparations": preparations, "notes_end": True}
+        now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+        script.write(RUN_BEGAN.format("app")[1:], str(now_ns - run_s * 10**9))
+        layer = [f"{app.volume}/./_layers/app", ""]
+        settings = {"image": app.image, "podman": "podman", "layer": layer, "notes_end": True, "start_s": 60, **more}
         said = app.podman.run(script.runtime, "clean-up", "app", content=json.dumps(settings).encode())
         assert ("/server.pid" in said) is is_removed
         found = run("cat /note /data/mounted.pid; ls /server.pid 2>/dev/null || :")

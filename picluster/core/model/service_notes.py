@@ -40,10 +40,10 @@ def layer_note_name(service: str) -> str:
     return f"{service}.layer"
 
 
-def answer_mark_name(service: str) -> str:
+def answer_mark_name(service: str, *, has_answered: bool = True) -> str:
     """Return the name of the file in the agent's run directory that exists once the container has passed a check of its
-    health or its port. Each start removes it."""
-    return f"answered.{service}"
+    health or its port, or of the one for a failed check. Each start removes both."""
+    return f"answered.{service}" if has_answered else f"unanswered.{service}"
 
 
 def seed_note_name(service: str) -> str:

@@ -1,4 +1,4 @@
-"""Which regular files of a container that has ended can only name a dead process."""
+"""Which exits are failed starts, and which regular files may then name a dead process."""
 
 from __future__ import annotations
 
@@ -13,6 +13,16 @@ PROCESS_NUMBER = re.compile(rb"\s*([1-9][0-9]{0,6})\s*")
 LARGEST_PID = 4_194_304
 """PID_MAX_LIMIT (man 5 proc)."""
 MOST_BYTES = 32
+GOOD_RUN_S = 10
+"""Docker counts a start as successful after this time (docs.docker.com/engine/containers/start-containers-automatically)."""
+
+
+def is_failed_start(code: int, run_s: float, answer_s: int | None) -> bool:
+    """Judge the exit of a container that has not answered. `answer_s` is the time that it had for an answer, or None if it
+    has neither a port nor a check. Such a container may simply have done its work."""
+    if answer_s is None:
+        return code != 0 and run_s < GOOD_RUN_S
+    return run_s < max(GOOD_RUN_S, answer_s)
 
 
 def may_name_process(path: str) -> bool:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from picluster.core.portable.processes import replace_process, run, run_interactively
 from picluster.core.unit_steps import RUNTIME, UnitStep
-from picluster.runtime.places import ANSWER_MARK, CONMON_PID, CONTAINER_MARK, log_path
+from picluster.runtime.places import CONMON_PID, CONTAINER_MARK, log_path
 from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
@@ -25,10 +25,11 @@ from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network import node, packet_rules
 from picluster.runtime.system.network.links import connect_or_log, has_links
-from picluster.runtime.system.notes import read_text, remove_file
+from picluster.runtime.system.notes import read_text
 from picluster.runtime.system.preparations import plant_seed, prepare_files
 from picluster.runtime.system.private_values import pass_privately, reveal_settings
 from picluster.runtime.system.programs import list_children, read_command_line, report_failure
+from picluster.runtime.system.runs import forget_run, note_ready, note_run
 from picluster.runtime.system.stop import find_exit_code, remove_container
 from picluster.runtime.system.supervisor import Supervisor
 from picluster.runtime.unit_settings import UnitSettings
@@ -51,6 +52,7 @@ def start_container(name: str, settings: UnitSettings) -> int:
         supervisor.hide_from_programs()  # or Podman would report the end of the start
     if code := _run_podman(name, settings):
         return code
+    note_run(name)
     if settings.is_oneshot:
         # With a process, the unit is stopped or killed with its address like any other, and runs again at the next start.
         supervisor.report_ready()
@@ -81,7 +83,7 @@ def _run_podman(name: str, settings: UnitSettings) -> int:
     node.add_gateway_address(settings.ports)
     remove_earlier_run(name)
     Path(CONTAINER_MARK.format(name)).write_bytes(b"")
-    remove_file(ANSWER_MARK.format(name))
+    forget_run(name)
     forget_fault(name)
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     with clean_pins_around(container.pins) as signals:
@@ -148,8 +150,10 @@ def _complete_start(name: str, conmon: int, settings: UnitSettings, supervisor: 
     # Otherwise it is connected already, or has no network to connect.
     if has_links() and not settings.has_name_server and not settings.networks:
         connect_or_log(name, next(list_children(conmon), 0))
-    if settings.ready and not await_ready(conmon, settings.start_s, settings.ready, supervisor):
-        return 1
+    if settings.ready:
+        if not await_ready(conmon, settings.start_s, settings.ready, supervisor):
+            return 1
+        note_ready(name)
     if settings.health_file:
         watch_health(conmon, settings.health_file, settings.health_every_s, settings.health_timeout_s, settings.health)
     if settings.cpu_percent:  # only now, since it would slow Podman down too

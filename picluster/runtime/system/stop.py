@@ -8,13 +8,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.portable.processes import capture, run
-from picluster.runtime.places import ANSWER_MARK, CONTAINER_MARK, HEALTH, LINKS_STATE
+from picluster.runtime.places import CONTAINER_MARK, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.migrations import has_podman_layer, take_podman_layer
 from picluster.runtime.system.notes import note_path, read_text, remove_file, write_text
 from picluster.runtime.system.private_values import list_event_options
 from picluster.runtime.system.programs import report_failure
+from picluster.runtime.system.runs import end_run, has_failed_to_start
 from picluster.runtime.unit_settings import DatabaseLog, UnitSettings
 
 EXIT_CODE = '{{if eq .State.Status "exited" "stopped"}}{{.State.ExitCode}}{{end}}'
@@ -65,6 +66,7 @@ def stop_container(name: str, settings: UnitSettings) -> int:
 
 def clean_up(name: str, settings: UnitSettings) -> int:
     """This runs after every stop, failed start and skipped start."""
+    run_s = end_run(name)
     _lift_cpu_limit()
     for file in (HEALTH.format(name), f"{HEALTH.format(name)}.pause"):
         remove_file(file)
@@ -82,9 +84,9 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         with report_failure("its exit code cannot be noted"):
             # systemd misses the code of a container that ends at once, and forgets units that have ended well.
             if not read_text(mark):
-                exit_code = find_exit_code(name) if settings.notes_end else None
-                if (noted_code := exit_code if settings.notes_end else _read_monitor_code()) is not None:
-                    write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {noted_code}\n")
+                exit_code = find_exit_code(name) if settings.notes_end else _read_monitor_code()
+                if exit_code is not None:
+                    write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {exit_code}\n")
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
@@ -95,7 +97,7 @@ def clean_up(name: str, settings: UnitSettings) -> int:
     code = make_room(f"container-{name}.service") or code
     # This is last, since a large layer may take longer than the unit allows. Whoever has killed a container may have
     # ended its right to write to the volume.
-    if exit_code not in (None, KILLED) and not os.path.lexists(ANSWER_MARK.format(name)):
+    if settings.layer and exit_code != KILLED and has_failed_to_start(name, settings, exit_code, run_s):
         from picluster.runtime.system.layers.leftovers import remove_leftovers  # noqa: PLC0415  few containers end so
 
         remove_leftovers(name, layers)
