@@ -4,6 +4,7 @@
     unless it worked on the last Pi,
     and never here                          it counts as a main part
     it has never answered                   it stays: a first start must not be cut short
+    unless its port is taken                it moves
     a part fails while one that it needs
     is starting                             it stays, as long as that one may take
     a part is late                          it stays for an hour
@@ -103,8 +104,8 @@ class AppMoves:
 
         Returns the reports to publish in place of the given ones, by service. `passed` are the parts whose check has passed
         in their present run. `is_held` says whether the app should run here, and is in no trial. `wall_s` is the Unix time.
-        Only an app that has answered, or whose version is old by that time, moves. A new version clears the failure and what
-        is known of earlier runs.
+        An app moves only if it has answered, its version is old by that time, or its port is taken. A new version clears the
+        failure and what is known of earlier runs.
         """
         newest = max((reports[part.name] for part in self.app.parts), key=lambda report: report.version)
         if newest.digest not in ("", self._digest):
@@ -138,7 +139,8 @@ class AppMoves:
         failing = (
             reports[part.name] for part in (*self._main, *unproven_parts) if self._has_part_failed(part, reports, passed)
         )
-        if (failure := next(failing, None) if self._has_answered else None) and now_ns < self._stays_until_ns:
+        failure = next((report for report in failing if self._has_answered or report.find_reason(Code.PORT_TAKEN)), None)
+        if failure and now_ns < self._stays_until_ns:
             self._stays_until_ns = now_ns + CALM_NS
             if failure.state.is_trouble:
                 replacements[failure.service] = failure.with_state(

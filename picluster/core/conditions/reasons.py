@@ -24,6 +24,7 @@ class Code(enum.Enum):
     PORTS_LEFT = "ports-left"
     LOW_MEMORY = "low-memory"
     CARD_FULL = "card-full"
+    RUN_FULL = "run-full"
     CARD_DAMAGED = "card-damaged"
     UNREACHABLE = "unreachable"
     ACCESS_RULES_UNCONFIRMED = "guards-unconfirmed"
@@ -51,6 +52,7 @@ class Code(enum.Enum):
     ENDED = "ended"
     KEEPS_CRASHING = "keeps-crashing"
     LAYER_SUSPECTED = "layer-suspected"
+    PORT_TAKEN = "port-taken"
     RUNS_AGAIN = "runs-again"
     NEEDED_SIGKILL = "needed-sigkill"
     PAUSED = "paused"
@@ -82,6 +84,7 @@ class Code(enum.Enum):
     DAMAGE_FOUND = "damage-found"
     FRESH_LAYER = "fresh-layer"
     LAYER_NOT_KEPT = "layer-not-kept"
+    LAYER_SKIPPED = "layer-skipped"
     CERTIFICATE_AWAITED = "certificate-awaited"
     CERTIFICATE_UNSAVED = "certificate-unsaved"
     CERTIFICATE_MISSING = "certificate-missing"
@@ -112,6 +115,7 @@ SENTENCES = {
     Code.PORTS_LEFT: "its ports are used by another program",
     Code.LOW_MEMORY: "needs {} MB of memory, and this board has {}",
     Code.CARD_FULL: "its card is full",
+    Code.RUN_FULL: "its /run is full",
     Code.CARD_DAMAGED: "{} is damaged on its card, and picluster up can repair it",
     Code.UNREACHABLE: "a firewall blocks access to {}",
     Code.ACCESS_RULES_UNCONFIRMED: "it may have missed new access rules, so it admits nobody",
@@ -137,6 +141,7 @@ SENTENCES = {
     Code.MAINTAINED: "stopped, and in maintenance",
     Code.KEEPS_CRASHING: "keeps crashing",
     Code.LAYER_SUSPECTED: "it cannot start, since its files outside its mounts {}",
+    Code.PORT_TAKEN: "another program uses its port {}",
     Code.RUNS_AGAIN: "it has just restarted",
     Code.NEEDED_SIGKILL: "its last stop needed SIGKILL",
     Code.PAUSED: "paused until its lease is renewed",
@@ -165,6 +170,7 @@ SENTENCES = {
     Code.DAMAGE_FOUND: "damaged data was found on {}",
     Code.FRESH_LAYER: "its earlier files outside its mounts are set aside, since {}",
     Code.LAYER_NOT_KEPT: "its files outside its mounts have no replica or backup, since its volume {}",
+    Code.LAYER_SKIPPED: "it runs without its files outside its mounts, since it did not start with them",
     Code.CERTIFICATE_AWAITED: "waiting for a certificate for {}",
     Code.CERTIFICATE_UNSAVED: "no certificate for {} can be installed: {}",
     Code.CERTIFICATE_MISSING: "no certificate for {}: {}",

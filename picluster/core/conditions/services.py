@@ -57,6 +57,8 @@ FIXES = {
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.SHARE_SILENT: ("Check that the server is on and connected", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
+    Code.RUN_FULL: ("Delete files in /run on that Pi, or reboot it", ""),
+    Code.PORT_TAKEN: ("Stop that program (see sudo ss -tulpn on that Pi), or choose another port", ""),
     Code.CARD_DAMAGED: ("", ""),
     Code.UNREACHABLE: ("For details", "picluster doctor"),
     Code.ACCESS_RULES_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
@@ -70,6 +72,10 @@ FIXES = {
     ),
     Code.LAYER_NOT_KEPT: ('To reset them at each start, set disposable = ["/"] in [apps.{whole}]', ""),
     Code.TRIAL_NOT_COPIED: ("They are copied when the new version has passed", ""),
+    Code.LAYER_SKIPPED: (
+        "To try them again, run picluster restart {part}. To set them aside",
+        "picluster up --force-recreate {part}",
+    ),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
 """The advice and command for each reason why a service is unhealthy. All other reasons point to the service's log."""
@@ -275,7 +281,7 @@ def choose_fix(reasons: Sequence[Reason], service: ServiceView) -> tuple[str, st
     may_be_layer = service.app and any(cause.code in LAYER_SYMPTOMS for cause in reasons)
     advice, command = FIXES[reason.code] if reason else LAYER_FIX if may_be_layer else SEE_LOG_FIX
     app = service.app_name
-    container = f"{app}/{service.name.removeprefix(f'{app}-')}"
+    container = f"{app}/{service.name.removeprefix(f'{app}-')}" if service.app else service.name
     names = {"whole": app, "part": service.name, "container": container, "id": reason.value(1) if reason else ""}
     return advice.format_map(names), command.format_map(names)
 

@@ -40,6 +40,11 @@ def layer_note_name(service: str) -> str:
     return f"{service}.layer"
 
 
+def port_note_name(service: str) -> str:
+    """Return the name of the note that names a taken port, after a start of the container that has failed."""
+    return f"{service}.port"
+
+
 def answer_mark_name(service: str, *, has_answered: bool = True) -> str:
     """Return the name of the file in the agent's run directory that exists once the container has passed a check of its
     health or its port, or of the one for a failed check. Each start removes both."""

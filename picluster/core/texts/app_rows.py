@@ -10,7 +10,7 @@ from picluster.core.conditions.service_health import is_well
 from picluster.core.model.snapshot import ServiceView
 from picluster.core.texts.services import describe_place
 
-LAYER_CODES = (Code.FRESH_LAYER, Code.LAYER_NOT_KEPT)
+LAYER_CODES = (Code.FRESH_LAYER, Code.LAYER_NOT_KEPT, Code.LAYER_SKIPPED)
 """These concern one container, and ask for a decision although it runs well."""
 
 

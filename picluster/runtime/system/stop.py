@@ -79,17 +79,22 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         from picluster.runtime.system.network.packet_rules import release_rules  # noqa: PLC0415  a stop does not need it
 
         release_rules(name)
-    exit_code = None
+    has_leftovers = False
     if os.path.exists(mark := CONTAINER_MARK.format(name)):
+        exit_code = None
+        is_ordered = os.path.getsize(mark) > 0
         with report_failure("its exit code cannot be noted"):
             # systemd misses the code of a container that ends at once, and forgets units that have ended well.
-            if not read_text(mark):
+            if not is_ordered:
                 exit_code = find_exit_code(name) if settings.notes_end else _read_monitor_code()
                 if exit_code is not None:
                     write_text(note_path(f"{name}.end"), f"{os.environ.get('INVOCATION_ID', '')} {exit_code}\n")
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
+        has_failed = has_failed_to_start(name, settings, exit_code, run_s)
+        is_port_taken = _explain_end(name, settings, has_failed=has_failed or (run_s is None and not is_ordered))
+        has_leftovers = has_failed and exit_code != KILLED and not is_port_taken
     layers = locate_layers(name, settings.layer)
     with report_failure("the end of its run cannot be noted in its layer"):
         mark_unused(layers)
@@ -97,11 +102,22 @@ def clean_up(name: str, settings: UnitSettings) -> int:
     code = make_room(f"container-{name}.service") or code
     # This is last, since a large layer may take longer than the unit allows. Whoever has killed a container may have
     # ended its right to write to the volume.
-    if settings.layer and exit_code != KILLED and has_failed_to_start(name, settings, exit_code, run_s):
+    if settings.layer and has_leftovers:
         from picluster.runtime.system.layers.leftovers import remove_leftovers  # noqa: PLC0415  few containers end so
 
         remove_leftovers(name, layers)
     return code
+
+
+def _explain_end(name: str, settings: UnitSettings, *, has_failed: bool) -> bool:
+    """Note whether a taken port has kept the container from starting, and return that."""
+    with report_failure("its ports cannot be examined"):
+        remove_file(note_path(f"{name}.port"))
+        if has_failed:
+            from picluster.runtime.system.network.taken_ports import note_taken_port  # noqa: PLC0415  few containers end so
+
+            return note_taken_port(name, settings)
+    return False
 
 
 def apply_database_logs(databases: Sequence[DatabaseLog]) -> int:

@@ -90,7 +90,8 @@ def run_executor() -> None:
             end_wait=partial(release_suspended_writes, log=log),
             has_left_ports=partial(card.ask, has_left_ports, unknown=False),
             awaits_recovery=partial(card.ask, awaits_recovery, unknown=False),
-            is_card_full=partial(card.ask, is_card_full, unknown=False),
+            is_card_full=partial(card.ask, is_full, "/var/lib", unknown=False),
+            is_run_full=partial(is_full, "/run"),
             version=partial(card.ask, read_reported_version, unknown=UNKNOWN_VERSION),
             file_system=partial(card.ask, Shares().file_system, unknown="unknown"),
             shares_in_check=partial(
@@ -180,9 +181,9 @@ def read_note_time_s(name: str) -> float | None:
         return None
 
 
-def is_card_full() -> bool:
-    """Tell whether the file system of /var/lib has less than 1 MB, or no inode, left."""
-    space = os.statvfs("/var/lib")
+def is_full(path: str) -> bool:
+    """Tell whether the file system of the path has less than 1 MB, or no inode, left."""
+    space = os.statvfs(path)
     return space.f_bavail * space.f_frsize < LEAST_FREE_BYTES or (space.f_files > 0 and space.f_ffree == 0)
 
 

@@ -352,6 +352,8 @@ class ServiceMonitor:
             yield Reason(Code.RESTORE_AWAITED)
         if task.once and not is_running and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
+        if task.once and not (is_running or task.stopped) and world.is_run_full():  # not even its permit can be written
+            yield Reason(Code.RUN_FULL)
         for volume in task.volumes:
             yield from parse_reasons(world.volume_note(fault_note_name(volume)) or "")
         for note in map(world.volume_note, task.volumes):  # late, since a planned move can bring a copy up to date

@@ -12,7 +12,7 @@ from picluster.core.model.executor_messages import (
     Status,
     Task,
 )
-from picluster.core.model.service_notes import layer_note_name
+from picluster.core.model.service_notes import layer_note_name, port_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import wear_note_name
 from picluster.services.daemon.service_monitor import STATUS_NS, ServiceMonitor
@@ -193,10 +193,11 @@ class StatusReporter:
         if report.state is not ServiceState.FAILED:
             return [needed_sigkill, *self._monitor.list_card_damage(name)[:1]]
         runs_again = Reason(Code.RUNS_AGAIN) if self._monitor.restarts[name].has_run else None
+        notes = (port_note_name(name), layer_note_name(name)) if self._tasks[name].image or self._tasks[name].restart else ()
         return [
             needed_sigkill or self._monitor.failure_reasons.get(name),
             runs_again,
-            *parse_reasons(self._world.own_note(layer_note_name(name)) if self._tasks[name].restart else ""),
+            *(reason for note in notes for reason in parse_reasons(self._world.own_note(note))),
             *self._full_volume_warnings.get(name, ()),
         ]
 

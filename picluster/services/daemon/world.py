@@ -112,6 +112,7 @@ class ExecutorDependencies:
     awaits_recovery: Callable[[str], bool] = lambda _service: False
     """Whether a service's unit refuses to start here until `recover` has finished."""
     is_card_full: Callable[[], bool] = lambda: False
+    is_run_full: Callable[[], bool] = lambda: False
     version: Callable[[str], tuple[int, str, tuple[int, ...] | None]] = lambda _service: (0, "", None)
     """The number, the digest and the ports of a service's installed version."""
     file_system: Callable[[str], str] = lambda _share: "unknown"

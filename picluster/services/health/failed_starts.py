@@ -29,7 +29,8 @@ class FailedStarts:
             failures = [report for report in view.nodes if report.state.is_trouble or report.find_reason(Code.ENDS_EARLY)]
             if failures and not view.runs_on and not view.stopped:
                 self._show_lines(view, failures, f"The last lines of {view.name}:")
-                if advises and view.app:
+                is_fault_of_node = any(report.find_reason(Code.PORT_TAKEN, Code.RUN_FULL) for report in failures)
+                if advises and view.app and not is_fault_of_node:
                     self._show(advise_on_repair(view.app, view.name))
 
     def _show_lines(self, view: ServiceView, reports: Sequence[ServiceNodeView], heading: str) -> None:
