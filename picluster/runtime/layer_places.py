@@ -38,13 +38,15 @@ DISPOSABLE = "/var/lib/picluster/disposable"
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 """For each container, the layers that only this node has:
 
-    NAME/current/        its layer. Unless `on-card` exists, the next start moves it into the volume
-    NAME/aside-TIME/     that layer, if it has not fitted into the volume
+    NAME/current/        its layer. Unless `on-card` exists, a start that has a volume for it moves it there
+    NAME/aside-TIME/     that layer, if it has not fitted into the volume, or the container has run elsewhere since
     NAME/on-card         its volume cannot hold a layer, so this folder stands in for `VOLUME/_layers/NAME`
     NAME/managed         Podman's own layer has none of its files any more
 
 `picluster.runtime.system.migrations` describes other files there.
 """
+LAST_NODE = "trusted.picluster.node.{}"
+"""For a container with its layer on the card, an extended attribute of its volume: the node that has started it last."""
 MARK = "has-data"
 ON_CARD = "on-card"
 

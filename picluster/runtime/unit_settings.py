@@ -125,7 +125,11 @@ class UnitSettings(NamedTuple):
     """Each is ADDRESS:PORT, and open only to `proxy_address` and the node."""
     seeds: Sequence[Seed] = ()
     layer: Layer | None = None
-    """None for a container that is no app, and leaves its layer to Podman."""
+    """None for a container that leaves its layer to Podman."""
+    may_skip_layer: bool = False
+    """Whether the container starts without its layer if it keeps failing with it."""
+    data_volume: str = ""
+    """The folder of a replicated volume of a container that has its layer on the card."""
     adoptions: Sequence[Adoption] = ()
     filled_folders: Sequence[FilledFolder] = ()
     """Outer ones come first."""

@@ -19,6 +19,7 @@ from picluster.inventory.stored import SOURCE as INSTALLED_SOURCE
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.containers.option_checks import find_option_problems
+from picluster.services.layers.standalone import place_own_layers
 from picluster.services.name_service.dhcp import add_dhcp_settings
 from picluster.services.name_service.name_records import add_node_records
 from picluster.services.old_addresses import section as old_addresses
@@ -257,7 +258,7 @@ def add_services_to_inventory(root: Table, inventory: Inventory) -> Inventory:
     sections = root.named_sections("services", "dns")
     compose_specs = {spec.name: spec for app in apps_of(inventory).values() for spec in app.specs}
     specs = {name: read_spec(section, compose_specs.get(name) or ServiceSpec(name)) for name, section in sections.items()}
-    services = tuple(_resolve_services(sections, specs.values(), volumes, inventory))
+    services = tuple(_resolve_services(sections, place_own_layers(specs.values(), volumes), volumes, inventory))
     services = tuple(
         replace(service, after=_expand_after(service, services)) if service.after else service for service in services
     )

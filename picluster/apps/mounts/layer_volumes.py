@@ -10,17 +10,14 @@ from picluster.core.model.containers import Container
 from picluster.inventory.service_spec import MountSpec, ServiceSpec
 from picluster.inventory.value_reader import Table
 from picluster.services.layers.places import LAYER_FOLDERS, LAYER_VOLUMES
+from picluster.services.layers.standalone import is_layer_possible
 from picluster.volumes.inventory import DURATION
 
 
 def can_keep_layer(container: Container, overrides: object) -> bool:
-    """`overrides` are the keys of the container's section in the inventory.
-
-    With a user namespace, the owners of files depend on the node.
-    """
-    has_user_namespace = container.namespaces.user not in ("", "host") or container.namespaces.uid_maps
+    """`overrides` are the keys of the container's section in the inventory."""
     runs_everywhere = isinstance(overrides, dict) and overrides.get("run") == "everywhere"
-    return not (container.is_read_only or has_user_namespace or runs_everywhere)
+    return is_layer_possible(container) and not runs_everywhere
 
 
 def build_layer_volume_keys(

@@ -123,7 +123,7 @@ def try_restored_copy(node: NodeBackups, service: Service, version: Version) -> 
         return f"a restore would be refused: {error}", 0.0
     if any(volume.path not in targets for volume in service.volumes):
         raise BackupError(f"this version predates a change to the volumes of {service.app_name}. Run picluster backup first")
-    has_layer = any(part.container and part.container.layer for part in group)
+    has_layer = any(part.layer for part in group)
     place = LAYER_REHEARSAL_DIRECTORY if has_layer else REHEARSAL_DIRECTORY
     try:
         print_progress(f"restoring {service.app_name}")

@@ -113,6 +113,7 @@ class Layer:
     """Where a container keeps what it writes outside its mounts (`picluster.services.layers`)."""
 
     volume: str
+    """Empty if each node has a layer of its own on its card."""
     path: str
     """Its directory on the node."""
     settings: str

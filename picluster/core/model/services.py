@@ -188,6 +188,12 @@ class Service:
 
     @property
     def layer(self) -> Layer | None:
+        """Its container's layer, if that is in a volume."""
+        return layer if (layer := self.kept_layer) and layer.volume else None
+
+    @property
+    def kept_layer(self) -> Layer | None:
+        """Its container's layer, in a volume or on the card."""
         return self.container.layer if self.container else None
 
     def locate_layer_files(self) -> tuple[Volume, str]:

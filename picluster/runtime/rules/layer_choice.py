@@ -49,6 +49,12 @@ def is_layer_for(key: str, image: str, settings: str) -> bool:
     return key.partition(" ")[2] == f"{image} {settings}"
 
 
+def is_layer_skipped(failed_starts: int) -> bool:
+    """The first failure costs only the leftovers. The third start has no layer, since a third failure would move the
+    container. If that fails too, the cause is probably another, such as a database that is away, so few later ones do."""
+    return failed_starts % 10 == 2
+
+
 def plan_layer_change(current_key: str, layers: Collection[str], wanted: LayerKey) -> LayerChange:
     """`layers` are the names of the container's layers. Only the last update's layer is kept, and all foreign ones."""
     usable = (

@@ -130,7 +130,9 @@ class OneOffPlan:
         if order.is_for_files:
             settings = _replace_network(settings, "none")
             return settings._replace(entrypoint=EXISTING_PROGRAM, command=(), working_directory="", process_options=())
-        return self._adapt_to_command(settings._replace(layer=Layer("", ""), adoptions=(), filled_folders=()))
+        return self._adapt_to_command(
+            settings._replace(layer=Layer("", ""), data_volume="", adoptions=(), filled_folders=())
+        )
 
     def _adapt_to_command(self, settings: UnitSettings) -> UnitSettings:
         order = self.order

@@ -6,7 +6,8 @@ import os
 
 from picluster.runtime.system.layers.placement import place_layers
 from picluster.runtime.system.layers.renames import follow_rename
-from picluster.runtime.system.layers.selection import open_layers, select_layer
+from picluster.runtime.system.layers.selection import PIN, open_layers, select_layer
+from picluster.runtime.system.layers.standalone import set_outdated_layer_aside
 from picluster.runtime.system.mounts.databases import renew_folder, widen_commit_log
 from picluster.runtime.system.mounts.first_files import NewContainer, adopt_folder, bring_from_layer, fill_folder
 from picluster.runtime.system.mounts.folders import find_folder
@@ -29,6 +30,8 @@ def prepare_files(container: NewContainer, settings: UnitSettings) -> bool:
     if layer := settings.layer:
         follow_rename(layer.folder)
         open_layers(container, place_layers(container.name, container.pins, layer.folder))
+        if settings.data_volume:
+            set_outdated_layer_aside(container.name, container.pins / PIN, settings.data_volume)
     for source, earlier in settings.adoptions:
         adopt_folder(source, earlier)
     for source, target, is_renewed in settings.filled_folders:

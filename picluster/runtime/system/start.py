@@ -17,8 +17,9 @@ from picluster.runtime.system.card import repair_layer_links
 from picluster.runtime.system.checks import await_ready, watch_health
 from picluster.runtime.system.hook_server import serve_hook
 from picluster.runtime.system.layers.faults import note_mount_fault
-from picluster.runtime.system.layers.notices import forget_fault
+from picluster.runtime.system.layers.notices import forget_fault, note_skipped_layer
 from picluster.runtime.system.layers.selection import follow_request
+from picluster.runtime.system.layers.standalone import count_start
 from picluster.runtime.system.logs import prepare_log
 from picluster.runtime.system.migrations import take_podman_layer
 from picluster.runtime.system.mounts.first_files import NewContainer
@@ -87,8 +88,12 @@ def _run_podman(name: str, settings: UnitSettings) -> int:
     forget_fault(name)
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     with clean_pins_around(container.pins) as signals:
-        has_layer = prepare_files(container, settings)
-        follow_request(name, has_layer=has_layer)
+        if settings.may_skip_layer and count_start(name):
+            has_layer = prepare_files(container, settings._replace(layer=None))
+            note_skipped_layer(name)
+        else:
+            has_layer = prepare_files(container, settings)
+            follow_request(name, has_layer=has_layer)
         if settings.uses_host_network:
             with report_failure("the packet rules cannot be loaded"):
                 packet_rules.prepare_firewall()  # they know the container's sockets by its slice, which may be new

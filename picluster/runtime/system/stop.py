@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.portable.processes import capture, run
-from picluster.runtime.places import CONTAINER_MARK, HEALTH, LINKS_STATE
+from picluster.runtime.places import CONTAINER_MARK, FAILED_STARTS, HEALTH, LINKS_STATE
 from picluster.runtime.system.card import make_room
 from picluster.runtime.system.layers.store import locate_layers, mark_unused
 from picluster.runtime.system.migrations import has_podman_layer, take_podman_layer
@@ -92,9 +92,10 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
-        has_failed = has_failed_to_start(name, settings, exit_code, run_s)
-        is_port_taken = _explain_end(name, settings, has_failed=has_failed or (run_s is None and not is_ordered))
-        has_leftovers = has_failed and exit_code != KILLED and not is_port_taken
+        has_exited_early = has_failed_to_start(name, settings, exit_code, run_s)
+        has_not_started = not is_ordered and (run_s is None or os.environ.get("SERVICE_RESULT") == "timeout")
+        may_be_layer = _note_outcome(name, settings, has_failed=has_exited_early or has_not_started)
+        has_leftovers = may_be_layer and has_exited_early and exit_code != KILLED
     layers = locate_layers(name, settings.layer)
     with report_failure("the end of its run cannot be noted in its layer"):
         mark_unused(layers)
@@ -109,15 +110,18 @@ def clean_up(name: str, settings: UnitSettings) -> int:
     return code
 
 
-def _explain_end(name: str, settings: UnitSettings, *, has_failed: bool) -> bool:
-    """Note whether a taken port has kept the container from starting, and return that."""
-    with report_failure("its ports cannot be examined"):
+def _note_outcome(name: str, settings: UnitSettings, *, has_failed: bool) -> bool:
+    """Note whether the start has failed, and whether a taken port is why. Return whether its layer may be."""
+    may_be_layer = has_failed
+    with report_failure("the outcome of its start cannot be noted"):
         remove_file(note_path(f"{name}.port"))
         if has_failed:
             from picluster.runtime.system.network.taken_ports import note_taken_port  # noqa: PLC0415  few containers end so
 
-            return note_taken_port(name, settings)
-    return False
+            may_be_layer = not note_taken_port(name, settings)
+        if not may_be_layer:
+            remove_file(FAILED_STARTS.format(name))
+    return may_be_layer
 
 
 def apply_database_logs(databases: Sequence[DatabaseLog]) -> int:

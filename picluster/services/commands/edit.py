@@ -86,7 +86,7 @@ def run(options: EditOptions) -> int:
     path, inventory = open_inventory(options.inventory)
     service = choose_service(inventory, options.service, path)
     name = service.name
-    if service.layer and is_outside_mounts(service, options.file):
+    if service.kept_layer and is_outside_mounts(service, options.file):
         return _edit_layer_file(path, inventory, service, options)
     file = locate_volume_file(service, options.file)
     new_content = read_source_file(options.source)

@@ -60,8 +60,8 @@ def recreate_containers(session: Session, order: Recreation) -> None:
     refuse_unless_in_control(snapshot, services)
     recreator = _Recreator(session, cluster, order)
     for service in services:
-        if service.layer and (node := holder_of(snapshot, service.address)) in service.locate_layer_files()[0].nodes:
-            recreator.measure_and_ask(service, str(node))
+        if service.kept_layer and (node := holder_of(snapshot, service.address)) and not service.describe_missing_data(node):
+            recreator.measure_and_ask(service, node)
     if order.dry_run:
         show_lines(*map(recreator.describe_plan, services))
         return
@@ -101,7 +101,7 @@ class _Recreator:
         self._deletes[service.name] = is_offered and ask_yes_or_no(f"{backup} {question}")
 
     def describe_plan(self, service: Service) -> str:
-        if service.layer is None:
+        if service.kept_layer is None:
             return f"this would restart {service.name}, which starts on a fresh layer each time"
         layer = self._describe_layer(service)
         fate = f"delete {layer}" if self._order.deletes else f"set {layer} aside"
@@ -112,7 +112,7 @@ class _Recreator:
         failed_starts = FailedStarts(lambda node, unit: fetch_last_lines(self._cluster, node, unit), show_lines)
         try:
             self._stop.stop(names)
-            for service in filter(lambda service: service.layer, services):
+            for service in filter(lambda service: service.kept_layer, services):
                 self._request_fresh_layer(service)
             views = control_services(self._cluster, "start", [*stopped_dependencies, *names], watch=failed_starts.watch)
         finally:
@@ -153,9 +153,8 @@ class _Recreator:
 
     @contextmanager
     def _open_layer_volume(self, service: Service, node: str) -> Iterator[None]:
-        volume = service.locate_layer_files()[0]
         with ExitStack() as stack:
-            if volume.is_copied:
+            if service.layer and (volume := service.locate_layer_files()[0]).is_copied:
                 send_to_node(self._session, node, OpenVolume(volume, service.name), self._stop)
                 stack.callback(send_to_node, self._session, node, CloseVolume(volume, service.name), self._stop)
             yield

@@ -13,6 +13,7 @@ from dataclasses import replace
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
+from picluster.runtime.layer_places import SET_ASIDE
 from picluster.runtime.places import INSIDE, PINS
 from picluster.runtime.rules.one_off import InstalledUnit
 from picluster.runtime.unit_settings import Adoption, FilledFolder, Layer, UnitSettings
@@ -105,9 +106,14 @@ def _find_database_logs(
 def add_preparations(settings: UnitSettings, service: Service, mounts: Mounts, declared: Sequence[str]) -> UnitSettings:
     """Return the settings with the layer, and with the work on the mounts' folders. `declared` are the paths that the image
     names as VOLUME; only these adopt data."""
-    if layer := service.layer:
-        folder = _split_source(layer.path, [volume.path for volume in service.volumes])
-        settings = settings._replace(layer=Layer(str(folder), layer.settings))
+    if layer := service.kept_layer:
+        folder = _split_source(layer.path, [volume.path for volume in service.volumes] if layer.volume else [SET_ASIDE])
+        moving_paths = (volume.path for volume in service.volumes if volume.name in service.moving_volumes)
+        settings = settings._replace(
+            layer=Layer(str(folder), layer.settings),
+            may_skip_layer=bool(service.address and not service.app),  # a rehearsal's copy has no address
+            data_volume="" if layer.volume else next(moving_paths, ""),
+        )
     elif service.container and service.container.like_docker:
         settings = settings._replace(layer=Layer("", ""))
     return settings._replace(

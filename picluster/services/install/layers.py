@@ -1,4 +1,4 @@
-"""What a node needs for the layers of apps, besides their units."""
+"""What a node needs for the layers of containers, besides their units."""
 
 from __future__ import annotations
 
@@ -17,6 +17,6 @@ def list_disposable_files(context: NodeContext, service: Service) -> Iterator[Se
 
     It is no part of the app's version, so a change restarts the container with the same layer.
     """
-    if service.layer and (paths := list_disposable_paths(context.inventory, service)):
+    if service.kept_layer and (paths := list_disposable_paths(context.inventory, service)):
         text = "".join(f"{path}\n" for path in paths)
         yield ServiceFile(PART, f"{DISPOSABLE}/{service.name}", text.encode(), unit=service.unit)

@@ -1,4 +1,5 @@
-"""A container's writable layer: all that it writes outside its mounts. It is kept in a volume of its app.
+"""A container's writable layer: all that it writes outside its mounts. An app keeps it in one of its volumes, and
+`standalone` has the rules for other containers.
 
 `picluster.runtime` mounts the layer, and replaces it when Compose would recreate the container.
 `picluster.runtime.layer_places` describes its files.

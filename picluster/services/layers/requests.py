@@ -11,6 +11,7 @@ from picluster.core.model.services import Service
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
 from picluster.provision.nodes.shell import Answer
 from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
+from picluster.services.layers.usage import locate_layer
 from picluster.services.updates.node_paths import RECORDS
 
 LARGE_BYTES = 100_000_000
@@ -41,12 +42,12 @@ class _LayerRequest(RemoteRequest[Value]):
     service: Service
 
     def message(self) -> Mapping[str, object]:
-        volume, files = self.service.locate_layer_files()
+        top, files = locate_layer(self.service)
         return {
             "step": self.step,
             "request": f"{FRESH_REQUESTS}/{self.service.name}",
-            "volume": volume.path,
-            "is_copied": volume.is_copied,
+            "volume": top,
+            "is_copied": bool(self.service.layer) and self.service.locate_layer_files()[0].is_copied,
             "layer": posixpath.dirname(files),
         }
 

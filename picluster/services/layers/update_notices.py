@@ -22,12 +22,12 @@ def list_recreated_services(versions: Iterable[VersionChange]) -> list[Service]:
         new_services = {service.name: service for service in version.new.services}
         for old in version.old.services:
             new = new_services.get(old.name)
-            if old.layer and old.container and new and new.container:
+            if old.kept_layer and old.container and new and new.container:
                 parts = version.new.stamp.parts_of(old.name) - version.old.stamp.parts_of(old.name)
                 has_new_part = any(
                     part.kind is PartKind.IMAGE or part.path in new.container.environment_files for part in parts
                 )
-                if has_new_part or new.layer is None or new.layer.settings != old.layer.settings:
+                if has_new_part or new.kept_layer is None or new.kept_layer.settings != old.kept_layer.settings:
                     recreated[old.name] = old
     return list(recreated.values())
 

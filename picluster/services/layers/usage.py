@@ -12,6 +12,7 @@ from picluster.core.model.serialization import Plain, from_plain
 from picluster.core.model.services import Service
 from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
 from picluster.provision.nodes.shell import Answer
+from picluster.runtime.layer_places import SET_ASIDE
 
 MAIN_SHARE = 0.8
 
@@ -81,8 +82,15 @@ class MeasureLocalLayers(RemoteRequest[dict[str, LocalLayer]]):
 
 
 def locate_layers(services: Iterable[Service]) -> dict[str, tuple[str, str]]:
-    places = {service.name: service.locate_layer_files() for service in services if service.layer}
-    return {name: (volume.path, folder) for name, (volume, folder) in places.items()}
+    return {service.name: locate_layer(service) for service in services if service.kept_layer}
+
+
+def locate_layer(service: Service) -> tuple[str, str]:
+    """Return the path of the volume or of the card's folder with its layer, and the folder in it with the files."""
+    if service.layer is None:
+        return SET_ASIDE, f"{service.name}/current/files"
+    volume, folder = service.locate_layer_files()
+    return volume.path, folder
 
 
 def _parse_usage(usage: Mapping[str, Sequence[Plain]]) -> Usage:

@@ -60,7 +60,7 @@ def copy_service(service: Service, name: str, place: str, stand_ins: Mapping[str
     copy = Container(
         **{field: getattr(container, field) for field in CONTAINER_FIELDS},
         mounts=tuple(_copy_mounts(service, place, stand_ins)),
-        layer=container.layer and replace(container.layer, path=f"{place}{container.layer.path}"),
+        layer=service.layer and replace(service.layer, path=f"{place}{service.layer.path}"),
         unmanaged_mounts=tuple(filter(_is_private, container.unmanaged_mounts)),
         network=Network(NetworkMode.HOST, **{field: getattr(container.network, field) for field in NETWORK_FIELDS}),
         namespaces=Namespaces(user=container.namespaces.user, uid_maps=container.namespaces.uid_maps),

@@ -22,8 +22,10 @@ from picluster.core.model.containers import (
 )
 from picluster.core.model.services import Check, CheckKind, RunMode, Service
 from picluster.inventory.service_spec import ServiceSpec
+from picluster.runtime.layer_places import SET_ASIDE
 from picluster.services.containers.inventory import expand_image_reference
 from picluster.services.layers.settings_digest import compute_settings_digest
+from picluster.services.layers.standalone import keeps_own_layer
 
 READ_HEALTH = (
     "sh",
@@ -127,6 +129,8 @@ def _resolve_mounts(spec: ServiceSpec, volumes: Mapping[str, Volume]) -> Iterato
 
 
 def _resolve_layer(spec: ServiceSpec, volumes: Mapping[str, Volume]) -> Layer | None:
+    if spec.container and spec.layer is None and keeps_own_layer(spec):
+        return Layer("", f"{SET_ASIDE}/{spec.name}", compute_settings_digest(spec, spec.container))
     if spec.container is None or spec.layer is None or spec.layer.volume not in volumes:
         return None
     path = f"{volumes[spec.layer.volume].path}/{spec.layer.path}"

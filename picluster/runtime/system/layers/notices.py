@@ -14,6 +14,7 @@ from picluster.runtime.system.programs import report_failure
 
 SUSPECTED = "layer-suspected"
 NOT_KEPT = "layer-not-kept"
+SKIPPED = "layer-skipped"
 FIXES = {
     SUSPECTED: "the files of {} outside its mounts {}. To start without them, run picluster up --force-recreate",
     NOT_KEPT: 'the volume of {} {}. To reset its files outside its mounts at each start, set disposable = ["/"]',
@@ -48,6 +49,11 @@ def note_fault(name: str, code: str, fault: str) -> None:
     """Write why the container cannot start with its layer."""
     complain(FIXES[code].format(name, fault))
     _write_note(f"{name}.layer", (code, fault))
+
+
+def note_skipped_layer(name: str) -> None:
+    complain(f"{name} starts without its files outside its mounts, since it has not started with them. They are kept")
+    _write_note(name, (SKIPPED,))
 
 
 def forget_fault(name: str) -> None:

@@ -1,0 +1,51 @@
+"""Keeps the layer of a container in `[services]` from being worse for it than the files of its image.
+
+Its image need not have been made for a kept layer. So it starts without one with which it keeps failing, and it never
+gets one that is older than its data.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+
+from picluster.runtime.layer_places import FRESH_REQUESTS, LAST_NODE
+from picluster.runtime.places import FAILED_STARTS
+from picluster.runtime.rules.layer_choice import CURRENT, is_layer_skipped
+from picluster.runtime.system.layers.store import set_aside
+from picluster.runtime.system.mounts.folders import remove_tree
+from picluster.runtime.system.notes import read_text, say, write_text
+from picluster.runtime.system.programs import report_failure
+
+
+def count_start(name: str) -> bool:
+    """Tell whether this start leaves the layer alone. It counts as failed until the container's end shows otherwise."""
+    failed_starts = int(read_text(FAILED_STARTS.format(name)) or 0)
+    write_text(FAILED_STARTS.format(name), str(failed_starts + 1))
+    return is_layer_skipped(failed_starts) and not os.path.exists(f"{FRESH_REQUESTS}/{name}")
+
+
+def set_outdated_layer_aside(name: str, layers: str, volume: str) -> None:
+    """For a layer on the card: replace it if another node has started the container on this replicated volume since."""
+    attribute = LAST_NODE.format(name)
+    this_node = os.fsencode(os.uname().nodename)
+    try:
+        last_node = os.getxattr(volume, attribute)
+    except OSError as error:
+        if error.errno not in (errno.ENODATA, errno.EOPNOTSUPP):
+            raise
+        last_node = b""
+    if last_node == this_node:
+        return
+    if last_node and _has_content(f"{layers}/{CURRENT}/files"):
+        set_aside(layers, CURRENT)
+        say(f"{name} has run on another Pi, so its earlier files outside its mounts are set aside: picluster services kept")
+    elif last_node:
+        remove_tree(f"{layers}/{CURRENT}")
+    with report_failure(f"its volume cannot record that {name} runs here"):  # it may be full
+        os.setxattr(volume, attribute, this_node)
+
+
+def _has_content(files: str) -> bool:
+    """Each mount leaves an empty file or folder in the layer."""
+    return any(os.lstat(f"{folder}/{name}").st_size for folder, _, names in os.walk(files) for name in names)
