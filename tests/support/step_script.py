@@ -13,6 +13,7 @@ from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeContext
 from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.software.unit_files import read_runtime_programs, read_unit_files
+from picluster.runtime.layer_places import SET_ASIDE
 from picluster.runtime.places import LOGS, PINS
 from picluster.runtime.rules.rule_file import RULES
 from picluster.services.firewall.install import PROGRAM
@@ -64,7 +65,9 @@ class StepScript:
     def redirect(self, unit_text):
         """Return the text of a unit that calls this copy."""
         text = unit_text.replace(SCRIPT, str(self.path)).replace(RUNTIME, str(self.runtime))
-        return text.replace(PINS, f"{self.root}{PINS}").replace(LOGS, f"{self.root}{LOGS}")
+        for place in (PINS, LOGS, SET_ASIDE):
+            text = text.replace(place, f"{self.root}{place}")
+        return text
 
     def write(self, path, text=""):
         file = self.root / path

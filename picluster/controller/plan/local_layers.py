@@ -29,7 +29,7 @@ def read_unit(facts: Facts | None, service: Service) -> str:
 
 
 def has_local_layer(service: Service, unit: str) -> bool:
-    return service.layer is not None and f"ExecStart={SCRIPT} " in unit and " layer " not in unit
+    return bool(service.app and service.layer) and f"ExecStart={SCRIPT} " in unit and " layer " not in unit
 
 
 def list_local_layers(inventory: Inventory, facts: Facts) -> list[Service]:

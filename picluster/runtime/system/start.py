@@ -88,7 +88,7 @@ def _run_podman(name: str, settings: UnitSettings) -> int:
     forget_fault(name)
     container = NewContainer(name, settings.image, settings.user, Pins(name))
     with clean_pins_around(container.pins) as signals:
-        if settings.may_skip_layer and count_start(name):
+        if settings.may_skip_layer and count_start(name, settings):
             has_layer = prepare_files(container, settings._replace(layer=None))
             note_skipped_layer(name)
         else:

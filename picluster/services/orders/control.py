@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from picluster.agent.clients.agents import QUIET_S, STALE_REPORT_S, Agents, holder_of
 from picluster.agent.requests import RestartService, StartService, StopService
 from picluster.core.app_marks import describe_refusal
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
 from picluster.core.slow_starts import is_stuck_on_share
@@ -83,7 +84,7 @@ def change_service_state(
     The wait also ends at a failure or a timeout, so the state may not be the wanted one. A start of a failed service
     restarts it. A service on several nodes restarts on one after the other, each time when it answers again on the node
     before. Only a `lasting` stop still counts after all nodes were off. Raises ControlError if an agent refuses, the service
-    is unknown, or one that is to restart is stopped, with Docker or runs nowhere.
+    is unknown, or one that is to restart is stopped, with Docker, runs nowhere, or has to leave a node with a full /run.
     """
     snapshot = agents.fetch_snapshot()
     view = get_service_view(snapshot, name)
@@ -116,7 +117,11 @@ def change_service_state(
         """Tell whether the service runs, and has started since the restart was requested."""
         return any(report.node in current.runs_on and report.for_s <= agents.now_s() - asked_s for report in current.nodes)
 
-    return _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current), show, watch)
+    view = _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current), show, watch)
+    if (report := view.report_of(holder or "")) and report.find_reason(Code.RUN_FULL):
+        problem = f"{name} could not start again on {holder}, whose /run is full"
+        raise ControlError(f"{problem}. Now it {describe_place(view)}. Delete files in /run on {holder}, or reboot it")
+    return view
 
 
 def _refuse_impossible_restart(view: ServiceView) -> None:

@@ -7,10 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.agent.hosting.services import LocalServices
+from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.containers import service_of_unit
 from picluster.core.model.messages import Services
-from picluster.core.model.service_notes import end_note_name
+from picluster.core.model.service_notes import end_note_name, port_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.failover import effects
 from picluster.inventory import load
@@ -180,6 +181,12 @@ def test_a_server_that_ends_while_its_database_starts_is_restarted_without_a_wor
 
 def test_after_a_power_cut_of_all_an_old_version_leaves_a_pi_on_which_it_never_starts():
     assert Home(fails("server", 1, 0, on=["pi1"], after_s=0), age_s=10**5).after(400).holders == ["pi1", "pi2"]
+
+
+def test_a_new_app_leaves_a_pi_on_which_its_port_is_taken():
+    home = Home(fails("server", REFUSED, 0, on=["pi1"], after_s=0))
+    home.pis["pi1"].notes[port_note_name("server")] = encode_reasons(make_reason(Code.PORT_TAKEN, "80/tcp"))
+    assert (home.after(400).holders, home.told("pi2", "server")) == (["pi1", "pi2"], "running")
 
 
 def test_a_worker_that_ends_on_purpose_is_no_news():

@@ -184,9 +184,8 @@ def test_changed_services_restart_in_the_order_of_their_start():
     ],
 )
 def test_limits_become_settings_of_the_unit(options, settings):
-    assert (
-        set(unit_in(plan_with(f"options = {options}")).splitlines()) ^ set(unit_in(plan_with("")).splitlines()) == settings
-    )
+    lines = set(unit_in(plan_with(f"options = {options}")).splitlines()) ^ set(unit_in(plan_with("")).splitlines())
+    assert {line for line in lines if '"layer":' not in line} == settings
 
 
 @pytest.mark.parametrize(("controllers", "warned"), [("cpu io pids", True), ("cpu io memory pids", False)])

@@ -1,8 +1,10 @@
 """Services in containers, their ports and their data: what they become, and what is said of each mistake."""
 
+from unittest.mock import ANY
+
 import pytest
 
-from picluster.core.model.containers import MOUNTS, Container, Mount, Port, Volume
+from picluster.core.model.containers import MOUNTS, Container, Layer, Mount, Port, Volume
 from picluster.errors import InventoryError
 from picluster.inventory import load
 
@@ -56,6 +58,7 @@ options = ["--cap-add=NET_ADMIN"]
             Mount(f"{MOUNTS}/home/config/http.yaml", "/config/http.yaml", read_only=True),
         ),
         added_capabilities=("NET_ADMIN",),
+        layer=Layer("", "/var/lib/containers/picluster-layers/home", ANY),
     )
     assert service.describe_missing_data("pi1") == ""
     assert service.describe_missing_data("pi2") == "its data is only on pi1"

@@ -60,12 +60,13 @@ class Board:
         )
         agent = SimpleNamespace(requests=self._requests, say=self.said.append)
         permits, self.note, self.details = Permits(directory), "", {}
-        self.opening, self.is_card_full = "", False
+        self.opening, self.is_card_full, self.is_run_full = "", False, False
         self.world = ExecutorDependencies(
             *(lambda: self.now_ns, agent, self.systemd, processes, permits, lambda _: True, 1_024, pytest.fail, str),
             volume_note=lambda name: {"home": self.note, opening_note_name("home"): self.opening}.get(name, ""),
             awaits_recovery=lambda _name: "held back" in self.details,
             is_card_full=lambda: self.is_card_full,
+            is_run_full=lambda: self.is_run_full,
             own_note=lambda name: self.details.get("start note" if name == start_note_name("home") else "own note", ""),
             detail=lambda _unit, name: self.details.get(name, ""),
         )

@@ -294,6 +294,18 @@ def test_a_failure_on_a_full_card_ends_when_the_card_has_room(board, task):
     assert board.report() == (ServiceState.STOPPED, "")
 
 
+def test_a_node_with_a_full_run_cannot_have_a_service_until_it_has_room(board):
+    board.holds(HOME, 1)
+    board.is_run_full = True
+    board.holds(HOME, 3)
+    assert board.report() == (ServiceState.RUNNING, "")
+    board.leaves(HOME)
+    assert board.report() == (ServiceState.MISSING, "its /run is full")
+    board.is_run_full = False
+    board.hears(Guard((HOME,)))
+    assert board.report() == (ServiceState.STOPPED, "")
+
+
 def test_a_node_that_would_refuse_the_start_says_so_before_any_attempt(board):
     board.details["held back"] = "yes"
     board.hears(Guard((HOME,)))

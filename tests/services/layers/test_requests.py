@@ -7,7 +7,7 @@ import pytest
 from picluster.errors import ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.calls import send
-from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
+from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS, SET_ASIDE
 from picluster.services.layers.places import STORED_TARGET
 from picluster.services.layers.requests import LayerSize, MeasureLayer, RequestFreshLayer, WithdrawFreshLayer
 from picluster.services.updates.node_paths import RECORDS
@@ -93,3 +93,12 @@ def test_a_closed_volume_is_not_taken_for_an_empty_one(shell):
 )
 def test_a_layer_is_large_by_itself_or_for_its_volume(layer_mb, free_mb, is_large):
     assert LayerSize(layer_mb * 10**6, free_mb * 10**6).is_large is is_large
+
+
+def test_a_layer_on_the_card_is_measured_and_deleted_too(node, shell):
+    text = 'cluster.name = "home"\nnodes.pi1 = {}\naddresses.web.address = "192.0.2.50"\n'
+    [single] = load(text + 'services.single = { image = "app:1", address = "web" }', "home.toml").services
+    node.put(f"{SET_ASIDE}/single/current/files/log", "x" * 50_000)
+    assert send(shell, MeasureLayer(single)).bytes >= 50_000
+    send(shell, RequestFreshLayer(single, deletes=True))
+    assert send(shell, MeasureLayer(single)).bytes == 0

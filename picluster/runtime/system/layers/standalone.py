@@ -9,19 +9,27 @@ from __future__ import annotations
 import errno
 import os
 
+from picluster.core.portable.atomic import write_atomically
 from picluster.runtime.layer_places import FRESH_REQUESTS, LAST_NODE
 from picluster.runtime.places import FAILED_STARTS
 from picluster.runtime.rules.layer_choice import CURRENT, is_layer_skipped
 from picluster.runtime.system.layers.store import set_aside
 from picluster.runtime.system.mounts.folders import remove_tree
-from picluster.runtime.system.notes import read_text, say, write_text
+from picluster.runtime.system.notes import read_text, say
 from picluster.runtime.system.programs import report_failure
+from picluster.runtime.unit_settings import UnitSettings
 
 
-def count_start(name: str) -> bool:
-    """Tell whether this start leaves the layer alone. It counts as failed until the container's end shows otherwise."""
-    failed_starts = int(read_text(FAILED_STARTS.format(name)) or 0)
-    write_text(FAILED_STARTS.format(name), str(failed_starts + 1))
+def count_start(name: str, settings: UnitSettings) -> bool:
+    """Tell whether this start leaves the layer alone. It counts as failed until the container's end shows otherwise.
+
+    The failures of another version do not count, so an undone update gets its layer back.
+    """
+    version = f"{settings.image} {settings.layer}"
+    counted_version, _, count = read_text(FAILED_STARTS.format(name)).rpartition(" ")
+    failed_starts = int(count) if counted_version == version else 0
+    # The layer's digest could confirm a guess at a private value.
+    write_atomically(FAILED_STARTS.format(name), f"{version} {failed_starts + 1}".encode(), 0o600)
     return is_layer_skipped(failed_starts) and not os.path.exists(f"{FRESH_REQUESTS}/{name}")
 
 
