@@ -5,6 +5,7 @@ password       two passwords in a line. The first encrypts the backups, and node
 key, key.pub   the key pair by which nodes log in where the backups are
 environment    optional: credentials for a repository elsewhere, a line NAME=value each
 first-setup    made with the password of a new cluster, and deleted once that is set up
+sheet-due      made with the password, and deleted once `up` has told the owner how to save that
 """
 
 from __future__ import annotations
@@ -25,13 +26,14 @@ from picluster.core.secret_files import parse_secret_variables
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import BackupMaterial
-from picluster.provision.secrets import FIRST_SETUP, OWN_RECORDS, SIGNS_OF_USE, KeyMaker, Secrets, locate_secrets
+from picluster.provision.secrets import FIRST_SETUP, OWN_RECORDS, SHEET_DUE, SIGNS_OF_USE, KeyMaker, Secrets, locate_secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
 from picluster.services.install.seed_archives import NOT_BROUGHT, NOT_BROUGHT_TEXT, has_other_files
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
+SHEET_DUE_TEXT = "The password is new. To print it: picluster backup --sheet\n"
 
 
 @frozen_dataclass
@@ -96,6 +98,8 @@ def _create_missing_secrets(directory: Path, cluster: str, makers: SecretMakers)
     if not (directory / "password").exists():
         if not any(file.exists() for file in (directory / FIRST_SETUP, *map(directory.with_name, SIGNS_OF_USE))):
             makers.create_file(directory / FIRST_SETUP, "This cluster is being set up, and has no backups yet.\n", PRIVATE)
+        if not (directory / SHEET_DUE).exists():
+            makers.create_file(directory / SHEET_DUE, SHEET_DUE_TEXT, PRIVATE)
         makers.create_file(directory / "password", f"{makers.password()} {makers.password()}\n", PRIVATE)
     if not (directory / "key").exists():
         public_path = Path(f"{directory / 'key'}.pub")

@@ -31,11 +31,12 @@ PRIVATE = 0o600
 BACKUP_MARKER = "backed-up"
 """An empty file; its modification time is that of the owner's last backup of the secrets."""
 FIRST_SETUP = "first-setup"
+SHEET_DUE = "sheet-due"
 SIGNS_OF_USE = ("had-data", "applied.json")
 """Files which show that nodes have been set up."""
 OWN_RECORDS = frozenset(
     {BACKUP_MARKER, ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl"}
-    | {f"backup/{FIRST_SETUP}", *SIGNS_OF_USE}
+    | {f"backup/{FIRST_SETUP}", f"backup/{SHEET_DUE}", *SIGNS_OF_USE}
 )
 """Paths in the secrets that are this controller's own records. They need no backup, and would be wrong on another
 controller (docs/guides/nodes.md)."""

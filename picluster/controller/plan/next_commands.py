@@ -17,9 +17,7 @@ def suggest_next_commands(
 
     `inventory_path` is the inventory, or None if commands find it by themselves. `limit` and `verb` are those of this run.
     """
-    inventory = ""
-    if inventory_path is not None:
-        inventory = f' "{inventory_path}"' if re.search(r"[\s'&;()]", str(inventory_path)) else f" {inventory_path}"
+    inventory = _format_inventory_word(inventory_path)
     inventory_option = f" -i{inventory}" if inventory else ""
     failed = [node.node for node in report.failed]
     commands = []
@@ -46,3 +44,18 @@ def suggest_next_commands(
     if report.exit_code == 0 and report.changed and not report.not_moved:
         commands.append(f"To see the cluster live: picluster watch{inventory}")
     return commands
+
+
+def suggest_recovery_sheet(inventory_path: PurePath | None) -> str:
+    option = f" -i{_format_inventory_word(inventory_path)}" if inventory_path else ""
+    return (
+        "The backups have a new password. If you lose this computer and the Pis, nothing can be restored without it.\n"
+        f"Save or print the recovery sheet: picluster backup --sheet{option}"
+    )
+
+
+def _format_inventory_word(path: PurePath | None) -> str:
+    """Return the path after a space, quoted for a shell if it has to be."""
+    if path is None:
+        return ""
+    return f' "{path}"' if re.search(r"[\s'&;()]", str(path)) else f" {path}"

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.new_apps import describe_new_apps
-from picluster.controller.plan.next_commands import suggest_next_commands
+from picluster.controller.plan.next_commands import suggest_next_commands, suggest_recovery_sheet
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import Survey
@@ -22,6 +22,7 @@ from picluster.inventory.commands.region_warnings import list_region_mistakes
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
+from picluster.provision.secrets import SHEET_DUE, locate_secrets
 from picluster.sites.dns_records import list_manual_dns_entries
 
 
@@ -109,7 +110,11 @@ class UpOutput:
             advice = "Add these names to your router's DNS, or let the Pis resolve them: picluster services add dns"
             steps.append("\n  ".join([advice, *names]))
         path = None if is_found_without_name(self._session.path) else self._session.path
-        return format_next_steps([*steps, *suggest_next_commands(report, path, self._settings.limit, self._verb)])
+        steps += suggest_next_commands(report, path, self._settings.limit, self._verb)
+        if inventory.backup and (marker := locate_secrets(self._session.path) / "backup" / SHEET_DUE).exists():
+            marker.unlink()
+            steps.append(suggest_recovery_sheet(path))
+        return format_next_steps(steps)
 
 
 def _describe_new_addresses(inventory: Inventory) -> list[str]:
