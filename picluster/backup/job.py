@@ -22,6 +22,7 @@ from picluster.backup.versions import (
     INCOMPLETE,
     NUMBER_PREFIX,
     REPOSITORY_MISSING,
+    REVOKED_PREFIX,
     PlaceRecord,
     Version,
     VolumeContent,
@@ -308,6 +309,7 @@ class BackupJob:
             *extra_arguments,
             *_list_exclusions(paths),
             f"--exclude={NUMBER_PREFIX}{number}",
+            *(f"--exclude={REVOKED_PREFIX}{digest}" for digest in self._dependencies.list_revoked()),
             *paths,
             *self._dependencies.cluster_files,
         )

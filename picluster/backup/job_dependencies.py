@@ -199,3 +199,5 @@ class JobDependencies:
     parts: Callable[[Service], Sequence[Service]] = lambda service: (service,)
     """Returns the services that share one backup with a service (`picluster.backup.places.list_backup_group`)."""
     stamps: Stamps | None = None
+    list_revoked: Callable[[], Sequence[str]] = tuple
+    """Returns the digests of the VPN devices and site users that were removed. Every version names them."""

@@ -136,6 +136,8 @@ LEAST_LOSS_BYTES = 1_000_000
 NUMBER_PREFIX = "/.picluster-version-"
 """The start of a pattern that ends with the version's number. restic is told to exclude it, and so stores it with the
 snapshot. A tag would put each version into a group of its own, from which nothing is ever deleted."""
+REVOKED_PREFIX = "/.picluster-revoked-"
+"""Likewise, with the digest of a removed VPN device or site user. The archive of the secrets may still have that entry."""
 CLOCK_TOLERANCE_S = 3_600.0
 """How far clocks may differ before a date counts as being in the future."""
 UNDO_S = UNDO_DAYS * 86_400.0

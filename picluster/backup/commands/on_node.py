@@ -24,7 +24,13 @@ from picluster.backup.ports import LOCK_PORT_OFFSET
 from picluster.backup.repository import Repository, build_repository
 from picluster.backup.restoring import Restorer
 from picluster.backup.system.data_stamps import DataStamps
-from picluster.backup.system.node_files import Records, list_cluster_files, read_repository_credentials, require_backup_disk
+from picluster.backup.system.node_files import (
+    Records,
+    list_cluster_files,
+    read_repository_credentials,
+    read_revoked_credentials,
+    require_backup_disk,
+)
 from picluster.backup.system.restic import Restic
 from picluster.backup.system.service_data import ServiceData
 from picluster.backup.system.tcp_probes import hold_port_lock
@@ -159,6 +165,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
         lambda: not also and has_backups(backup, records),
         partial(list_backup_group, place.inventory),
         stamps,
+        read_revoked_credentials,
     )
     job = BackupJob(dependencies, backup)
     return NodeBackups(

@@ -16,6 +16,7 @@ from picluster.core.model.backup import BACKUP_RECORDS_PATH, SHARED_BACKUP_RECOR
 from picluster.core.model.serialization import to_plain
 from picluster.core.portable.atomic import open_replacement, write_atomically
 from picluster.errors import BackupError
+from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
 
 CIPHER_BLOCK_BYTES = 16
 
@@ -80,6 +81,13 @@ def _copy_for_companion(records: Path, shared: Path) -> None:
         with suppress(LookupError):  # without that group there is no companion
             shutil.chown(file.fileno(), group="picluster")
         os.fchmod(file.fileno(), 0o640)
+
+
+def read_revoked_credentials(record: Path = Path(APPLIED_SETTINGS_FILE)) -> list[str]:
+    """Return the digests of the removed VPN devices and site users. A damaged record must not stop a backup."""
+    with suppress(OSError, ValueError, TypeError, KeyError):
+        return [digest for digest in map(str, json.loads(record.read_bytes())["revoked"]) if digest.isalnum()]
+    return []
 
 
 def list_cluster_files(first_part: Path = Path(CLUSTER_FILES)) -> list[str]:

@@ -14,17 +14,16 @@ from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, flag, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.console import has_keyboard
-from picluster.core.system.files import replace_file_without_backup
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
-from picluster.inventory.files import read_document, read_inventory
-from picluster.inventory.site_users import LOCKED, name_password_file, name_userlist_file, name_users_file
+from picluster.inventory.files import read_inventory
+from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.secrets import Secrets, locate_secrets
 from picluster.services.install.service_files import read_available_service_files
 from picluster.sites.access_lists import list_user_credentials, remove_user_line
-from picluster.sites.commands.site_users import store_site_password
+from picluster.sites.commands.site_users import list_stored_users, remove_stored_user, store_site_password
 from picluster.sites.settings import REVERSE_PROXY, Site, Sites
 
 
@@ -78,24 +77,14 @@ def remove_site_user(path: Path, login: str, *, yes: bool) -> int:
             raise removal.build_error(f"{login} is not USER@SITE for a site with a login. Sites with a login: {keys}")
         user = login.removesuffix(f"@{site.key}")
         access = removal.find_list(partial(_find_user_list, site.users), f"the reverse proxy has no list {site.users}")
-        users_file = locate_secrets(path) / name_users_file(site.users)
-        lines = read_document(users_file).text.splitlines(keepends=True) if users_file.exists() else []
-        entries = {
-            line: line.strip().partition(":")[0] for line in lines if ":" in line and not line.lstrip().startswith("#")
-        }
-        names = sorted({*entries.values(), *removal.fetch_names(access)})
+        names = sorted({*list_stored_users(path, site.users), *removal.fetch_names(access)})
         if user not in names:
             advice = suggest_option(user, names) if names else "There are none"
             raise removal.build_error(f"{site.key} has no user {user!r}. {advice}")
         sites = join_with_and(list(dict.fromkeys(other.key for other in guarded if other.users == site.users)))
         if not confirm(f"Remove {user} from {sites}?", yes=yes):
             raise PiclusterError("no user was removed")
-        if user in entries.values():
-            # `up` refuses an empty list, so the last user stays in it without a password.
-            last = [f"{user}:{LOCKED}\n"] if set(entries.values()) == {user} else []
-            others = [line for line in lines if entries.get(line) != user]
-            replace_file_without_backup(users_file, "".join((*last, *others)).encode())
-        users_file.with_name(name_password_file(user, site.users)).unlink(missing_ok=True)
+        remove_stored_user(path, site.users, user)
         code = removal.remove(access, user)
     if not code:
         show_lines(f"✓ {user} can no longer log in to {sites}")

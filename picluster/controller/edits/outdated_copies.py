@@ -176,9 +176,8 @@ class LocalCopy:
         return _take_over(self.asked.digests, newest.digests, self.waiting)
 
     def list_missed_removals(self, newest: AppliedSettings) -> list[str]:
-        """Return the commands that this copy has to repeat before it may install its lists. A recovery is not held up."""
-        commands = (self.admitted[digest] for digest in newest.revoked if digest in self.admitted)
-        return [] if self.if_outdated is IfOutdated.CONTINUE else sorted(commands)
+        """Return the commands that this copy has to repeat before it may install its lists."""
+        return sorted(self.admitted[digest] for digest in newest.revoked if digest in self.admitted)
 
     def describe_undoing(self, newest: AppliedSettings) -> str:
         """Return what stops this run, or "" if it may continue."""

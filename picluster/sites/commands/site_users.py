@@ -12,7 +12,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.portable.permissions import is_private, make_private_directory, suggest_make_private_command
 from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.errors import PiclusterError
-from picluster.inventory.files import read_file, read_inventory
+from picluster.inventory.files import read_document, read_file, read_inventory
 from picluster.inventory.site_users import (
     LOCKED,
     USER_NAME,
@@ -106,6 +106,32 @@ def store_site_password(path: Path, login: str, *, asks: bool) -> Path:
         return users_file
     _write_secret(password_file, f"{password}\n")
     return password_file
+
+
+def list_stored_users(path: Path, list_name: str) -> set[str]:
+    """Return the users of a list in the secrets of the inventory at `path`, even if its file has mistakes."""
+    return {user for _, user in _read_lines(path, list_name) if user}
+
+
+def remove_stored_user(path: Path, list_name: str, user: str) -> None:
+    """Take a user out of a list in the secrets, with the generated password. Other lines stay as they are."""
+    file = locate_secrets(path) / name_users_file(list_name)
+    users = list_stored_users(path, list_name)
+    if user in users:
+        # `up` refuses an empty list, so the last user stays in it without a password.
+        last = [f"{user}:{LOCKED}\n"] if users == {user} else []
+        others = [line for line, name in _read_lines(path, list_name) if name != user]
+        replace_file_without_backup(file, "".join((*last, *others)).encode())
+    file.with_name(name_password_file(user, list_name)).unlink(missing_ok=True)
+
+
+def _read_lines(path: Path, list_name: str) -> list[tuple[str, str]]:
+    """Return each line of a list's file with its user, which is empty if it names none."""
+    file = locate_secrets(path) / name_users_file(list_name)
+    lines = read_document(file).text.splitlines(keepends=True) if file.exists() else []
+    return [
+        (line, line.strip().partition(":")[0] if ":" in line and not line.lstrip().startswith("#") else "") for line in lines
+    ]
 
 
 def _hash_password_file(file: Path, old_hash: str) -> str:

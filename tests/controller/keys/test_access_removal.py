@@ -18,8 +18,9 @@ from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.outdated_copies import AppliedSettings, IfOutdated
 from picluster.controller.edits.requests import GetHoldings, NoteAppliedSettings
 from picluster.controller.edits.verdict import _refuse_outdated_copy
-from picluster.controller.plan.commands.local_copy import LocalFolder
+from picluster.controller.plan.commands.local_copy import LocalFolder, record_restored_folder
 from picluster.controller.plan.commands.node_material import prepare_material
+from picluster.controller.recovery.commands import node_actions
 from picluster.errors import AccessError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import read_installed
@@ -212,11 +213,34 @@ def test_a_second_removal_does_not_make_a_pi_look_current_that_missed_the_first(
 def test_a_stale_copy_brings_no_access_back(cluster, command):
     assert cluster.run(command)[0] == 0
     cluster.add_device(cluster.laptop, "guest", 3)
-    for if_outdated in (IfOutdated.STOP, IfOutdated.OVERWRITE):
+    for if_outdated in IfOutdated:
         assert command in cluster.up(cluster.laptop, if_outdated)
     assert cluster.run(command, cluster.laptop)[0] == 0
     assert cluster.up(cluster.laptop, IfOutdated.OVERWRITE) is None
     assert cluster.list_admitting(command) == []
+
+
+@pytest.mark.parametrize("knows", ["a Pi", "the backups"])
+def test_a_recovery_from_a_stale_copy_repeats_the_removals(cluster, monkeypatch, knows):
+    for command in REMOVALS:
+        assert cluster.run(command)[0] == 0
+    cluster.add_device(cluster.laptop, "guest", 3)
+    path = cluster.laptop / "home.toml"
+    inventory = read_for_nodes(path)[0]
+    session = SimpleNamespace(path=path, secrets=open_secrets(path), pool=None, inventory=inventory)
+    if knows == "the backups":
+        record_restored_folder(session, cluster.records["pi1"].revoked)
+        cluster.records = dict.fromkeys(cluster.nodes, AppliedSettings())
+    state = SimpleNamespace(inventory=inventory, nodes={"pi1": cluster._holdings("pi1")}, installed=None)
+    monkeypatch.setattr(node_actions, "survey_cluster", lambda *_, **__: state)
+    node_actions.Recovery(session, node_actions.RecoverySettings(dry_run=True)).survey()
+    assert "vpn remove phone" in cluster.up(cluster.laptop, IfOutdated.CONTINUE)
+    node_actions.Recovery(session, node_actions.RecoverySettings()).survey()
+    assert cluster.up(cluster.laptop, IfOutdated.CONTINUE) is None
+    for command, (_, file, _, other) in REMOVALS.items():
+        assert cluster.list_admitting(command) == []
+        assert other in cluster.nodes["pi1"].files[file].content
+    assert len(cluster.records["pi2"].revoked) == len(REMOVALS)
 
 
 def test_a_removal_from_a_stale_copy_brings_no_access_back(cluster):

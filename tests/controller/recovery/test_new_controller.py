@@ -10,6 +10,7 @@ import pytest
 
 from picluster.backup.system.password import encrypt_with_password
 from picluster.controller.commands.generated_secrets import HAD_DATA
+from picluster.controller.plan.commands.local_copy import list_revoked
 from picluster.controller.recovery.commands import lost_controller
 from picluster.controller.recovery.system.controller_files import unpack_controller_files
 from picluster.errors import BackupError
@@ -92,12 +93,13 @@ def test_the_files_of_the_last_up_replace_those_of_the_backup(tmp_path, monkeypa
     for name, own in on_pis.items():
         (tmp_path / name).write_bytes(encrypt_with_password(pack(text=own), PASSWORD))
     repository = {PASSWORD.partition(" ")[0]: encrypt_with_password(pack(), PASSWORD)}
-    monkeypatch.setattr(lost_controller, "archive_in_repository", lambda _place, word: repository[word])
+    monkeypatch.setattr(lost_controller, "archive_in_repository", lambda _place, word: (repository[word], {"removed"}))
     monkeypatch.setattr(lost_controller, "typed", lambda _question, secret: typed if secret else "")
     monkeypatch.setattr(lost_controller, "open_session", open_session)
     assert lost_controller.restore_controller_files(str(tmp_path), tmp_path).read_text() == text
     assert (tmp_path / "home.secrets" / HAD_DATA).exists(), "up must not begin empty on new cards"
     assert "[nodes.pi3]" in (tmp_path / "home.secrets/applied.json").read_text(), "the first edit must count as one"
+    assert list(list_revoked(Secrets(tmp_path / "home.secrets"), ())) == ["removed"]
 
 
 def test_git_ignores_the_variables_of_recovered_apps(tmp_path):

@@ -1,22 +1,30 @@
 """From the sheet and a real repository back to the files of a controller."""
 
+import json
 import shutil
 import socket
 import subprocess
+from dataclasses import asdict, replace
 
 import pytest
 
 from picluster.backup.commands.sheet import sheet
+from picluster.backup.job import BackupJob
 from picluster.backup.places import CLUSTER_FILES
+from picluster.backup.system.node_files import read_revoked_credentials
 from picluster.backup.system.password import decrypt_with_password
 from picluster.controller.commands import recover
 from picluster.controller.commands.generated_secrets import record_that_cluster_had_data
+from picluster.controller.edits.outdated_copies import AppliedSettings
 from picluster.controller.recovery.commands import lost_controller
 from picluster.controller.recovery.commands.lost_controller import fetched_archive, parse_backup_host
+from picluster.controller.recovery.system import controller_files
 from picluster.controller.recovery.system.controller_files import unpack_controller_files
+from picluster.core.model.backup import Backup
 from picluster.errors import BackupError, PiclusterError
 from picluster.provision.secrets import open_secrets
 from tests.backup import test_secrets
+from tests.backup.test_job import Desk
 from tests.backup.test_secrets import material
 from tests.support.restic_keys import make_repository
 
@@ -52,6 +60,21 @@ def test_the_sheet_has_password_credentials_and_a_command_for_each_place(path):
 
 @pytest.mark.slow
 @pytest.mark.needs("restic")
+def test_a_backup_names_the_removals_that_its_archive_has_missed(tmp_path, monkeypatch):
+    desk = Desk(tmp_path)
+    make_repository(tmp_path / "repository", "word")
+    (archive := tmp_path / "cluster.enc").write_text("archive")
+    (record := tmp_path / "applied.json").write_text(json.dumps(asdict(AppliedSettings(revoked=("0a1b", "2c3d")))))
+    node = replace(
+        desk.job._dependencies, cluster_files=(str(archive),), list_revoked=lambda: read_revoked_credentials(record)
+    )
+    assert BackupJob(node, Backup("pi3")).back_up(desk.service).failure == ""
+    monkeypatch.setattr(controller_files, "CLUSTER_FILES", str(archive))
+    assert controller_files.archive_in_repository(str(tmp_path / "repository"), "word") == (b"archive", {"0a1b", "2c3d"})
+
+
+@pytest.mark.slow
+@pytest.mark.needs("restic")
 def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, tmp_path_factory, monkeypatch):
     monkeypatch.setenv("RESTIC_PASSWORD_COMMAND", "echo of other backups")
     disk, desk = tmp_path_factory.mktemp("disk"), tmp_path_factory.mktemp("desk")
@@ -71,8 +94,9 @@ def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, 
         fetched_archive(str(disk), f"{word} wrong")
     with pytest.raises(BackupError, match="wrong password"):
         fetched_archive(str(disk), "wrong wrong")
-    assert unpack_controller_files(fetched_archive(str(disk), line_of(path)), desk) == desk / "home.toml"
+    assert unpack_controller_files(fetched_archive(str(disk), line_of(path))[0], desk) == desk / "home.toml"
     (path.with_suffix(".secrets") / "backup/first-setup").unlink()  # a restored folder is no new cluster
+    (path.with_suffix(".secrets") / "backup/sheet-due").unlink()
     assert files_in(desk) == files_in(path.parent)
     open_secrets(desk / "home.toml")
 

@@ -31,7 +31,7 @@ PORTS = {"master": 19333, "volume": 18080, "filer": 18888, "s3": 18333}
 FETCH = """
 import pathlib, sys
 from picluster.controller.recovery.commands.lost_controller import fetched_archive, unpack_controller_files
-unpack_controller_files(fetched_archive(sys.argv[1], input()), pathlib.Path())
+unpack_controller_files(fetched_archive(sys.argv[1], input())[0], pathlib.Path())
 """
 
 

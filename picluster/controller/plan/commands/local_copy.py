@@ -214,11 +214,32 @@ def compare_before_recovery(
     ]
 
 
-def record_restored_folder(session: Session) -> None:
-    """Note what a folder from a backup has, so that the owner's first edits are told from changes that it has missed."""
+def list_revoked(secrets: Secrets, on_nodes: Collection[AppliedSettings]) -> Collection[str]:
+    """Return the digests of all removed credentials that this copy or a node knows of."""
+    return _read_copy(secrets).choose_newest(on_nodes).revoked
+
+
+def record_rebuilt_folder(session: Session, on_nodes: Collection[AppliedSettings], *, is_from_nodes: bool) -> None:
+    """Note that secrets which were fetched from the nodes have missed nothing, nor has an inventory that `is_from_nodes`.
+
+    The digests of files cannot show that, since their key was lost with the controller's.
+    """
+    copy = _read_copy(session.secrets)
+    newest = copy.choose_newest(on_nodes)
+    if not copy.last.digests:
+        files = {name: digest for name, digest in newest.digests.items() if is_file(name)}
+        digests = newest.digests if is_from_nodes else _digest_text(read_for_nodes(session.path)[1]) | files
+        _store_last(session.secrets, AppliedSettings(digests=digests, revoked=newest.revoked))
+
+
+def record_restored_folder(session: Session, revoked: Collection[str] = ()) -> None:
+    """Note what a folder from a backup has, so that the owner's first edits are told from changes that it has missed, and
+    which credentials the backups name as removed."""
     inventory, text = read_for_nodes(session.path)
     copy = _read_with_files(session, inventory, text, text)
-    _store_last(session.secrets, AppliedSettings(digests=copy.own if copy else _digest_text(text)))
+    digests = copy.own if copy else _digest_text(text)
+    known = {*revoked, *list_revoked(session.secrets, ())}
+    _store_last(session.secrets, AppliedSettings(digests=digests, revoked=tuple(sorted(known))))
 
 
 def _read_with_files(session: Session, inventory: Inventory, text: bytes, own_text: bytes) -> LocalCopy | None:

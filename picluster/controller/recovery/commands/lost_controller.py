@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import re
+from collections.abc import Collection
 from pathlib import Path
 
 from picluster.backup.inventory import KINDS
@@ -56,7 +57,7 @@ def restore_controller_files(place: str, folder: Path) -> Path:
     """
     parse_backup_host(place)  # before the password is typed
     password = asked_line()
-    archive = fetched_archive(place, password)
+    archive, revoked = fetched_archive(place, password)
     try:
         path = unpack_controller_files(archive, folder)
         if (folder / "outside").is_dir():
@@ -66,7 +67,7 @@ def restore_controller_files(place: str, folder: Path) -> Path:
         record_that_cluster_had_data(path)
         inventory = read_for_nodes(path)[0]
         with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
-            record_restored_folder(session)
+            record_restored_folder(session, revoked)
     except OSError as error:
         raise PiclusterError(f"{error.filename} cannot be written: {error.strerror}") from error
     return path
@@ -90,6 +91,10 @@ def asked_line() -> str:
     entered = typed("The password on your sheet, both words: ", secret=True)
     normalized = re.sub("[\u2010-\u2015\u2212]", "-", entered).lower()
     words = (normalized if all(map(GENERATED_WORD.fullmatch, normalized.split())) else entered).split()
+    if not words:
+        raise BackupError(
+            "no password was given. If you have lost the sheet, run: picluster recover --login ADDRESS-OF-A-PI"
+        )
     if len(words) != 2:
         raise BackupError(f"the password must be two words, not {len(words)}, separated by a space. Try again")
     return " ".join(words)
@@ -106,18 +111,19 @@ def parse_backup_host(place: str) -> tuple[str, int] | None:
     raise BackupError(f"--from {place} is not a backup location. {fix}")
 
 
-def fetched_archive(place: str, password: str) -> bytes:
-    """Return the decrypted archive of the controller's files, from a repository, a folder, or the Pi with the repository.
-    Raises BackupError.
+def fetched_archive(place: str, password: str) -> tuple[bytes, Collection[str]]:
+    """Return the decrypted archive of the controller's files, from a repository, a folder, or the Pi with the repository;
+    and the removed credentials that the backups name. A Pi tells its own later. Raises BackupError.
 
     `password` decrypts the archive; its first word also opens a repository, and the SSH key for a Pi is derived from it.
     """
     if (host := parse_backup_host(place)) is None:
-        return _decrypt_archive(archive_in_repository(place, password.partition(" ")[0]), password)
+        archive, revoked = archive_in_repository(place, password.partition(" ")[0])
+        return _decrypt_archive(archive, password), revoked
     from picluster.backup.paper_key import derive_paper_key  # noqa: PLC0415  its library is slow to load
     from picluster.controller.recovery.ssh.paper_login import archive_on_node  # noqa: PLC0415  paramiko is slow to load
 
-    return _decrypt_archive(archive_on_node(*host, derive_paper_key(password)[0]), password)
+    return _decrypt_archive(archive_on_node(*host, derive_paper_key(password)[0]), password), ()
 
 
 def _decrypt_archive(archive: bytes, password: str) -> bytes:

@@ -26,6 +26,7 @@ from picluster.controller.edits.requests import ReleaseUnits
 from picluster.controller.plan.commands.local_copy import compare_before_recovery
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.parts import PARTS
+from picluster.controller.recovery.commands.removed_access import remove_revoked_access
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
 from picluster.controller.recovery.data_choice import Rescue
 from picluster.controller.recovery.decision import RecoveryDecision, has_steps
@@ -102,8 +103,11 @@ class Recovery:
         self.has_begun = False
 
     def survey(self) -> SurvivingState:
-        """Find out which nodes, data and backups are left, and remember which services the Pis run."""
+        """Find out which nodes, data and backups are left, and remember which services the Pis run. Devices and users that
+        were removed on the Pis are removed from the secrets."""
         state = survey_cluster(self._session, self._agents, self._settings.choices, with_edits=self._settings.with_edits)
+        if not self._settings.dry_run:
+            remove_revoked_access(self._session, state.inventory, [holdings.applied for holdings in state.nodes.values()])
         self._installed = state.installed
         return state
 

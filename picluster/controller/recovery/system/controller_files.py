@@ -15,6 +15,7 @@ from pathlib import Path, PurePosixPath
 
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.repository import FOLDER, TAG
+from picluster.backup.versions import REVOKED_PREFIX
 from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.permissions import make_private_directory
 from picluster.core.portable.processes import start
@@ -24,8 +25,9 @@ from picluster.provision.secrets import SUFFIX
 from picluster.services.install.seed_archives import NOT_BROUGHT, has_other_files
 
 
-def archive_in_repository(place: str, password: str) -> bytes:
-    """Return the archive of the controller's files from the newest backup in a restic repository, still encrypted.
+def archive_in_repository(place: str, password: str) -> tuple[bytes, set[str]]:
+    """Return the archive of the controller's files from the newest backup in a restic repository, still encrypted, and
+    the removed credentials that any backup names.
 
     Credentials come from the environment. Raises BackupError. `place` is the repository's address or a folder that contains
     it, and `password` is restic's. RESTIC_REPOSITORY is used instead if it differs from `place` only by a login.
@@ -50,17 +52,16 @@ def archive_in_repository(place: str, password: str) -> bytes:
             raise BackupError(f"the repository cannot be read ({message}). {fix}")
         return output
 
-    versions = [
-        snapshot
-        for snapshot in json.loads(run_restic("snapshots", "--json", f"--tag={TAG}"))
-        if CLUSTER_FILES in snapshot["paths"]
-    ]
+    snapshots = json.loads(run_restic("snapshots", "--json", f"--tag={TAG}"))
+    versions = [snapshot for snapshot in snapshots if CLUSTER_FILES in snapshot["paths"]]
     if not versions:
         raise BackupError("the repository has no picluster backup. Check the location")
     newest = max(versions, key=lambda snapshot: datetime.fromisoformat(snapshot["time"]))
-    return b"".join(
-        run_restic("dump", newest["id"], path) for path in sorted(newest["paths"]) if path.startswith(CLUSTER_FILES)
-    )
+    parts = (run_restic("dump", newest["id"], path) for path in sorted(newest["paths"]) if path.startswith(CLUSTER_FILES))
+    patterns = (pattern for snapshot in snapshots for pattern in snapshot.get("excludes") or ())
+    return b"".join(parts), {
+        pattern.removeprefix(REVOKED_PREFIX) for pattern in patterns if pattern.startswith(REVOKED_PREFIX)
+    }
 
 
 def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes = b"") -> Path:
@@ -91,6 +92,36 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
         (folder / name).parent.mkdir(mode=0o700 if name.parts[0] == secrets else 0o777, parents=True, exist_ok=True)
         write_atomically(folder / name, content, mode, draft=folder / f"{name}.part")
     return folder / inventory
+
+
+def write_missing_file(top: Path, file: Path, content: bytes, mode: int = 0o600) -> None:
+    """Write a file below `top`, unless it exists. New folders are private. Raises OSError and BackupError."""
+    if _make_room_for(top, file):
+        write_atomically(file, content, mode, durable=True)
+
+
+def unpack_seed_archive(top: Path, target: Path, archive: bytes) -> None:
+    """Write what is missing of a file or folder that `pack_seed_archive` has packed. Raises OSError and BackupError."""
+    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+        for entry in tar:
+            file = target.joinpath(*PurePosixPath(entry.name).parts[1:])
+            if entry.isfile() and (content := tar.extractfile(entry)):
+                write_missing_file(top, file, content.read(), entry.mode & 0o777)
+            elif entry.issym() and _make_room_for(top, file):
+                file.symlink_to(entry.linkname)
+            elif entry.isdir() and _make_room_for(top, file):
+                file.mkdir()
+                file.chmod(entry.mode & 0o777 | 0o700)
+
+
+def _make_room_for(top: Path, file: Path) -> bool:
+    """Create the folders of a file that a node has named, and return whether the file is missing."""
+    if os.path.lexists(file):
+        return False
+    if not file.resolve().is_relative_to(top.resolve()):
+        raise BackupError(f"the Pis name the file {file}, which is not within {top.resolve()}")
+    make_private_directory(file.parent)
+    return True
 
 
 @contextmanager
