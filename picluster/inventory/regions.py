@@ -77,7 +77,8 @@ def find_unknown_regions(text: str, source: str, zones: Collection[str]) -> list
     Only `[system]` is read. The time zone is not checked if `zones` is empty.
     """
     findings = Findings(source, normalize_toml_text(text), collect_inventory_keys())
-    system = read_system(Table(findings, parse_toml(normalize_toml_text(text), source)).section("system"))
+    tables = {"system": parse_toml(normalize_toml_text(text), source).get("system", {})}
+    system = read_system(Table(findings, tables).section("system"))
     if system.wifi_country is not None and system.wifi_country not in COUNTRIES.split():
         code, name = MISTAKEN_CODES.get(system.wifi_country, ("", ""))
         fix = f'{name[:1].upper()}{name[1:]} is "{code}"' if code else 'Use an ISO 3166 code, such as "DE" or "GB"'

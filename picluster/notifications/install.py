@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from picluster.agent.install.companion import PART as AGENT
 from picluster.agent.install.companion import UNITS
 from picluster.notifications.commands.stored_settings import build_node_settings
-from picluster.notifications.paths import SETTINGS, STATE, UNIT
+from picluster.notifications.paths import SECRET, SETTINGS, STATE, UNIT
 from picluster.notifications.settings import Kind, Settings, settings_text
 from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
@@ -45,4 +45,4 @@ def daemons(context: NodeContext, agent: AgentFiles) -> Iterator[Resource]:
     yield Service(AGENT, UNIT, (agent.software, agent.account, secret, unit))
 
 
-PART = Needs(packages, daemons=daemons, supply=build_node_settings)
+PART = Needs(packages, daemons=daemons, supply=build_node_settings, secrets=((SECRET, SETTINGS),))

@@ -40,3 +40,5 @@ class Needs:
     supply: Callable[[str, Inventory], object | None] | None = None
     """Reads what the other hooks need from the controller, given the inventory's path and content. They find the value by
     its type, with `Material.find_supply`."""
+    secrets: tuple[tuple[str, str], ...] = ()
+    """The name of each of its files in the cluster's secrets, with the path on the nodes from which it can be recovered."""

@@ -51,7 +51,8 @@ def refuse_second_backup_password(session: Session, inventory: Inventory) -> Non
     if any(outcome.value and outcome.value.inventory and outcome.value.inventory.backup for outcome in outcomes):
         raise PiclusterError(
             f"the Pis already make backups, but {file} is missing. Copy the secrets from the computer that set up the "
-            "backups, or write the two words of the password on your sheet into that file"
+            "backups, or write the two words of the password on your sheet into that file. If you have neither, get it "
+            "from the Pis: picluster recover --login ADDRESS-OF-A-PI"
         )
 
 

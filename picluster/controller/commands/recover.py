@@ -5,6 +5,7 @@
     picluster recover --use wiki=3fa9c1d2            choose a service's data if recover cannot decide
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
     picluster recover --from 192.168.1.23            get inventory and secrets from the Pi that keeps the backups
+    picluster recover --login pi@192.168.1.21        without the recovery sheet: get them with your own SSH login
 
 It restores quorum with the surviving Pis, picks the newest data from copies, disks and backups, and sets up new cards.
 It deletes no data. After an interruption, run it again. See docs/guides/lost.md.
@@ -18,6 +19,7 @@ from pathlib import Path
 
 from picluster.controller.recovery.commands.lost_controller import restore_controller_files
 from picluster.controller.recovery.commands.node_actions import Recovery, RecoverySettings
+from picluster.controller.recovery.commands.own_login import recover_by_login
 from picluster.controller.recovery.decision import has_steps
 from picluster.controller.recovery.plan_description import advise_on_silent_cluster
 from picluster.controller.recovery.procedure import recover
@@ -44,7 +46,14 @@ class RecoverOptions(InventoryWord, YesOption):
     source: str | None = option(
         "--from",
         metavar="PLACE",
+        exclusive="source",
         help="first fetch the inventory and secrets into the current folder from a repository, disk or Pi with backups",
+    )
+    login: str | None = option(
+        "--login",
+        metavar="[USER@]HOST",
+        exclusive="source",
+        help="only rebuild the inventory and secrets from the running Pis, beginning with this one, and install new keys",
     )
     use: tuple[tuple[str, str], ...] = repeated(
         "--use",
@@ -73,6 +82,10 @@ def run(options: RecoverOptions) -> int:
     settings = RecoverySettings(
         dict(options.use), options.wheels, with_edits=options.with_edits, dry_run=options.dry_run, yes=options.yes
     )
+    if options.login:
+        if options.use or options.with_edits:
+            raise PiclusterError("--login changes no service. Run picluster recover with --use or --with-edits afterwards")
+        return recover_by_login(options.login, options.inventory, settings)
     if not options.source:
         return recover_cluster(_find_inventory(options.inventory), settings)
     if options.dry_run:
@@ -96,6 +109,7 @@ def _find_inventory(named_path: Path | None) -> Path:
         if list_inventories():
             raise
         advice = "On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
+        advice += ". Without the recovery sheet: picluster recover --login ADDRESS-OF-A-PI"
         raise PiclusterError(f"no inventory was found here. {advice}") from error
 
 

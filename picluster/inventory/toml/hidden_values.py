@@ -12,10 +12,16 @@ from picluster.inventory.toml.writer import format_value
 
 
 def hide_variables(text: str, source: str) -> str:
-    """Return the text of a valid inventory without the values of the variables in `[services]`. All else keeps its line."""
+    """Return the text of a valid inventory without the values of the variables in `[services]`, nor those of a
+    container's `private_settings`. All else keeps its line."""
     normalized = normalize_toml_text(text)
     tables = parse_toml(normalized, source)
-    hidden = {"services": {name: replace_in_section(keys, Hider()) for name, keys in tables.get("services", {}).items()}}
+    hidden = {
+        "services": {
+            name: replace_in_section(keys, Hider(keys.get("container", {}).get("private_settings", ())))
+            for name, keys in tables.get("services", {}).items()
+        }
+    }
     if hidden["services"] == tables.get("services", {}):
         return text
     for statement in reversed(scan_statements(normalized)):

@@ -6,7 +6,13 @@ Ed25519 (RFC 8709): every OpenSSH since 6.5 supports it, its keys are short, and
 from __future__ import annotations
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+    load_ssh_private_key,
+)
 
 from picluster.provision.trust.host_key import HostKey
 
@@ -19,8 +25,13 @@ def make_key_pair(comment: str) -> tuple[str, str]:
     """
     key = Ed25519PrivateKey.generate()
     private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()
-    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
-    return private, f"{public} {comment}\n"
+    return private, derive_public_key(private.encode(), comment)
+
+
+def derive_public_key(private_file: bytes, comment: str) -> str:
+    """Return the public key's line for a private key in OpenSSH's format, which is not encrypted."""
+    key = load_ssh_private_key(private_file, None).public_key()
+    return f"{key.public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()} {comment}\n"
 
 
 def fingerprint(public: str) -> str:

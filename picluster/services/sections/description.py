@@ -42,7 +42,8 @@ def parse_description(table: Mapping[str, Any], base: Container) -> tuple[Contai
     """Return `base` with the fields in the table, and the directory for its layer. Raises TypeError or ValueError."""
     given = {name: value for name, value in table.items() if name != "layer"}
     described = from_plain(Container, {"image": "", **given})
-    if given.keys() & OMITTED_FIELDS or not all(_is_known(getattr(described, name, None), given[name]) for name in given):
+    refused = OMITTED_FIELDS - {"private_settings"}  # an inventory that `recover` has rebuilt has no `.env` that tells them
+    if given.keys() & refused or not all(_is_known(getattr(described, name, None), given[name]) for name in given):
         raise ValueError("it has an unknown field")
     layer = from_plain(MountSpec, table["layer"]) if "layer" in table else None
     return replace(base, **{name: getattr(described, name) for name in given}), layer
