@@ -27,6 +27,8 @@ def judge_layers(
     for old in situation.installed_services:
         new = None if old in replaced else successors.get(old)
         if old.layer is None:
+            if old.kept_layer and new and new.kept_layer and new.name != old.name:  # it is on the cards
+                yield RenamedContainer(old.name, new.name)
             continue
         if new is None or new.layer is None:
             if old.layer.volume in origins.values() and (new is None or new.name != old.name):

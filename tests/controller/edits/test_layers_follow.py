@@ -21,6 +21,7 @@ PHOTOS = f'volumes = {{ library = "photos" }}\n[volumes.photos]\n{COPIED}'
 SSD = f'volumes = {{ library = "ssd/library" }}\n[volumes.ssd]\nwas = ""\n{COPIED}'
 PLAIN_SSD = SSD.replace(COPIED, 'nodes = ["pi1"]\n')
 NEIGHBOUR = '[services.other]\nimage = "other:1"\naddress = "wiki"\nvolumes = ["ssd/other:/data"]\n'
+OWN = f"[volumes.own]\n{COPIED}"
 WAS = 'was = "wiki"'
 
 
@@ -155,3 +156,11 @@ def test_a_container_that_is_removed_beside_a_rename_is_not_renamed_too(tmp_path
     assert [rename.old for rename in verdict.renames] == ["wiki-web"]
     assert [notice for notice in verdict.notices if "wiki-db" in notice and "front" in notice] == []
     assert any("wiki-db" in notice and "removed" in notice for notice in verdict.notices)
+
+
+def test_a_layer_on_the_card_follows_a_rename(tmp_path):
+    def version(name):
+        return f'{app("wiki")}[services.{name}]\nimage = "one:1"\naddress = "wiki"\nvolumes = ["own:/data"]\n{OWN}', WEB
+
+    *_, verdict = judge(tmp_path, version("first"), version("second"))
+    assert [(rename.old, rename.new) for rename in verdict.renames] == [("first", "second")]

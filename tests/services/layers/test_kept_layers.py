@@ -5,6 +5,7 @@ import pytest
 from picluster.provision.remote.edits.kept_layers import SET_ASIDE, find_layers, stage_files
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from tests.podman import unit_of
 
 FILES = "/_layers/web/current/files"
 LAYERS = {"web": {"/": FILES, "/data": "/photos", "/nas": None}}
@@ -46,6 +47,14 @@ def test_layers_are_listed_unless_they_are_in_use_or_empty(node):
         "/srv/app/_layers/web/other-1": ("web", []),
         "/srv/app/_layers/gone/current": ("gone", []),
     }
+
+
+@pytest.mark.parametrize(("more", "is_listed"), [("", False), ('options = ["--rm"]', True)])
+def test_a_layer_on_the_card_is_listed_once_its_container_does_without_it(node, more, is_listed):
+    write(node.locate(SET_ASIDE), {"web/current/files/photo": "1"})
+    unit = unit_of(f'[services.web]\nimage = "web:1"\naddress = "web"\n{more}', "id")
+    write(node.locate("/etc/systemd/system"), {"container-web.service": unit})
+    assert bool(list(find_layers(node, [], {}))) is is_listed
 
 
 def test_files_go_where_the_container_sees_them_and_newer_ones_stay(node):

@@ -35,9 +35,10 @@ def find_layers(
     for files in node.locate(SET_ASIDE).glob("[!.]*/[aco]*/files"):
         name = files.parents[1].name
         unit = node.read_text(f"/etc/systemd/system/container-{name}.service")
-        is_of_0_7 = unit and " layer " not in unit and '["layer", ' not in unit  # such a unit still uses it
+        is_of_0_7 = unit and " layer " not in unit and "StandardInputText=" not in unit  # such a unit still uses it
         stands_in = unit and f"_layers/{name}" in unit and find_layer_on_card(node, name)
-        if files.parent.name != "current" or not (is_of_0_7 or stands_in):
+        is_at_home = f'"{SET_ASIDE}/./{name}"' in unit
+        if files.parent.name != "current" or not (is_of_0_7 or stands_in or is_at_home):
             found.append((files.parent, files, SET_ASIDE))
     for volume in open_volumes:
         top = node.locate(volume)
