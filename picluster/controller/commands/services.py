@@ -144,7 +144,7 @@ COMMAND = CommandGroup(
     Subcommand(
         "restart",
         "restart a service, one node at a time if it runs on several",
-        "picluster.services.commands.orders:RESTART",
+        "picluster.controller.commands.restart:COMMAND",
         "    picluster services restart immich    restart the app immich\n\nSee docs/guides/services.md.",
     ),
     Subcommand(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.commands.agent_access import (
@@ -22,6 +23,9 @@ from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.files import read_inventory
 from picluster.services.commands.start_stop import carry_out_order
 
+if TYPE_CHECKING:
+    from picluster.provision.commands.ssh_session import Session
+
 NODE_INVENTORY = Path("/etc/picluster/cluster.toml")
 
 
@@ -36,7 +40,14 @@ class OrderOptions(InventoryOption, DryRunOption, RunDirOption):
 
 
 def run(order: str, options: OrderOptions) -> int:
-    """Send the order "start", "stop" or "restart" to this node's agent, or to one over SSH. Return the exit code."""
+    return send_order(order, options, lambda _session, _names: None)
+
+
+def send_order(order: str, options: OrderOptions, afterwards: Callable[[Session, Sequence[str]], None]) -> int:
+    """Send the order "start", "stop" or "restart" to this node's agent, or to one over SSH. Return the exit code.
+
+    `afterwards` gets the names, unless the command runs on a node.
+    """
     if uses_local_agent(options.inventory, options.run_dir):
         agents = connect_to_local_agent(options.run_dir)
         return give_order(agents, _read_node_inventory(), order, options.services, dry_run=options.dry_run)
@@ -50,7 +61,9 @@ def run(order: str, options: OrderOptions) -> int:
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
         fetch_lines = partial(fetch_last_lines, cluster)
-        return give_order(cluster, inventory, order, options.services, dry_run=options.dry_run, fetch_lines=fetch_lines)
+        code = give_order(cluster, inventory, order, options.services, dry_run=options.dry_run, fetch_lines=fetch_lines)
+        afterwards(session, options.services)
+        return code
 
 
 def _read_node_inventory() -> Inventory | None:
@@ -88,4 +101,3 @@ def give_order(
 
 START = Command(OrderOptions, partial(run, "start"), only_looks=True)
 STOP = Command(OrderOptions, partial(run, "stop"), only_looks=True)
-RESTART = Command(OrderOptions, partial(run, "restart"), only_looks=True)

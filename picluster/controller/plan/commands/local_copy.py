@@ -36,19 +36,22 @@ from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.protection.edit_costs import refuse_unplanned_backup_edit
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Service
 from picluster.core.private_values import LAYER, format_values
 from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import PiclusterError, ProvisionError
-from picluster.inventory.files import read_for_nodes
+from picluster.inventory.apps import apps_of, builds_of
+from picluster.inventory.files import read_for_nodes, read_images_beside
 from picluster.inventory.stored import StoredInventory, read_installed
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import PRIVATE, Secrets
+from picluster.services.builds.pins import SOURCE, UNKNOWN_SOURCE
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory
-from picluster.services.install.service_files import seed_name
+from picluster.services.install.service_files import ServiceFiles, read_available_service_files, seed_name
 from picluster.sites.access_lists import list_removal_commands
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS
 from picluster.sites.certificates.page import SERVED, name_root_file
@@ -105,7 +108,6 @@ class LocalFolder:
     def _list_files(
         self, material: Material, pinned: Mapping[str, str], only: Collection[str] | None
     ) -> Iterator[tuple[str, bytes]]:
-        files = material.service_files
         yield CLUSTER_KEY, material.cluster_key
         yield f"the receivers in {RECEIVERS}", _read_secret(self.secrets, RECEIVERS)
         if material.backup.password:
@@ -114,18 +116,64 @@ class LocalFolder:
             root = material.service_secrets.get(f"{SERVED}/{name_root_file(domain)}", b"")
             if root.startswith(PEM_START):  # a domain that needs no authority has a placeholder
                 yield f"{AUTHORITY} of .{domain}", root
-        for service in (service for service in self.inventory.services if only is None or service.name in only):
-            for path, name in service.files:
-                if name in files:
-                    yield f"the file {path} of {service.name}", files[name].content
-            for _, name in service.secrets:
-                if name in material.service_secrets and not DERIVED_SECRETS.fullmatch(name):
-                    yield f"the secret {name}", material.service_secrets[name]
-            for seed in service.seeds:
-                if (archive := files.get(seed_name(seed))) and archive.content:
-                    yield f"the files in {seed.volume}/{seed.path}", _read_names_and_contents(archive.content)
-            if service.container and service.container.image in pinned:
-                yield f"the image {service.container.image}", pinned[service.container.image].encode()
+        services = (service for service in self.inventory.services if only is None or service.name in only)
+        yield from _list_service_files(services, ServiceFiles(material.service_files, material.service_secrets), pinned)
+
+
+def _list_service_files(
+    services: Iterable[Service], contents: ServiceFiles, pinned: Mapping[str, str]
+) -> Iterator[tuple[str, bytes]]:
+    for service in services:
+        for path, name in service.files:
+            if name in contents.files:
+                yield f"the file {path} of {service.name}", contents.files[name].content
+        for _, name in service.secrets:
+            if name in contents.secrets and not DERIVED_SECRETS.fullmatch(name):
+                yield f"the secret {name}", contents.secrets[name]
+        for seed in service.seeds:
+            if (archive := contents.files.get(seed_name(seed))) and archive.content:
+                yield f"the files in {seed.volume}/{seed.path}", _read_names_and_contents(archive.content)
+        if service.container and service.container.image in pinned:
+            yield f"the image {service.container.image}", pinned[service.container.image].encode()
+
+
+def has_waiting_edits(session: Session, services: Sequence[Service]) -> bool:
+    """Tell whether this folder has settings, files or source of these services that neither it nor another copy has
+    applied. The nodes are asked only if it differs from its own record."""
+    inventory, text = read_for_nodes(session.path)
+    pinned = read_images_beside(str(session.path))
+    contents = read_available_service_files(replace(inventory, services=tuple(services)), session.path, session.secrets)
+    values = _list_values(inventory, [service.name for service in services])
+    own = _digest_text(text) | _digest_files(session.secrets, (*_list_service_files(services, contents, pinned), *values))
+    sections = tuple(f"[services.{service.name}]\t" for service in services)
+
+    def differs_from(record: AppliedSettings) -> bool:
+        names = (name for name in {*own, *record.digests} if name.startswith(sections) or (is_file(name) and name in own))
+        return any(own.get(name) != record.digests.get(name) for name in names)
+
+    if _has_edited_source(session.path, inventory, services, pinned):
+        return True
+    if not differs_from((copy := _read_copy(session.secrets)).last):
+        return False
+    outcomes = send_quietly(session.pool, inventory.nodes, GetHoldings(), ANSWER_S).values()
+    newest = copy.choose_newest(outcome.value.applied for outcome in outcomes if outcome.value)
+    return bool(newest.serial) and differs_from(newest)
+
+
+def _has_edited_source(path: Path, inventory: Inventory, services: Sequence[Service], pinned: Mapping[str, str]) -> bool:
+    """A source that cannot be read does not count, since another computer may deploy the app."""
+    images = {service.container.image for service in services if service.container}
+    for build in (build for image, build in builds_of(inventory).items() if image in images):
+        from picluster.services.build_source.source import is_same_input  # noqa: PLC0415  most clusters build nothing
+        from picluster.services.build_source.system.context import read_source  # noqa: PLC0415  as above
+
+        built = pinned.get(build.image + SOURCE, UNKNOWN_SOURCE)
+        with suppress(PiclusterError):
+            if built != UNKNOWN_SOURCE and not is_same_input(
+                built, read_source(build, path, apps_of(inventory).values()).digest
+            ):
+                return True
+    return False
 
 
 def _list_values(inventory: Inventory, only: Collection[str] | None) -> Iterator[tuple[str, bytes]]:
