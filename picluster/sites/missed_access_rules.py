@@ -6,12 +6,11 @@ no newer version of the service.
 
 from __future__ import annotations
 
-import math
-
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
+from picluster.core.version_numbers import AFTER_REMOVAL
 from picluster.sites.settings import ACCESS_RULES_CONFIRMED, DROP_IN, REVERSE_PROXY
 from picluster.sites.vpn.service import DEVICES_CONFIRMED, LIMIT_DROP_IN, find_vpn_service
 
@@ -22,8 +21,8 @@ REPORTING_S = 60.0
 FRESH_S = 10.0
 """So long after a return, what this node knows of the others' versions may still be from before."""
 UNHEARD_STATES = (NodeState.SILENT, NodeState.LEFT)
-VPN_PATIENCE_S = 60.0
-"""A new list of devices has no trial, so a node that lacks it after so long has missed it, as when SSH has failed."""
+PATIENCE_S = 60.0
+"""A removal or a new list of devices has no trial, so a node that lacks it after so long has missed it."""
 
 
 @frozen_dataclass
@@ -35,8 +34,8 @@ class AccessGuard:
     """The file without which the service does not start."""
     drop_in: str
     """The file that makes its unit wait for the confirmation."""
-    patience_s: float = math.inf
-    """For how long a node that has not been away may serve with an older version than the others."""
+    has_trials: bool = True
+    """Whether its updates may take long. Then a node that has not been away stops serving only for a missed removal."""
 
 
 PROXY_GUARD = AccessGuard(REVERSE_PROXY, ACCESS_RULES_CONFIRMED, DROP_IN)
@@ -45,7 +44,7 @@ PROXY_GUARD = AccessGuard(REVERSE_PROXY, ACCESS_RULES_CONFIRMED, DROP_IN)
 def list_access_guards(inventory: Inventory, node: Node) -> list[AccessGuard]:
     guards = {service: PROXY_GUARD for service in inventory.services if service.answers_at}
     if vpn := find_vpn_service(inventory):
-        guards[vpn] = AccessGuard(vpn.name, DEVICES_CONFIRMED, LIMIT_DROP_IN, VPN_PATIENCE_S)
+        guards[vpn] = AccessGuard(vpn.name, DEVICES_CONFIRMED, LIMIT_DROP_IN, has_trials=False)
     return [guard for service, guard in guards.items() if node in inventory.candidates(service)]
 
 
@@ -69,6 +68,11 @@ def judge_access_rules(snapshot: ClusterSnapshot, node: str, together_s: float, 
     return True
 
 
+def _has_missed_removal(snapshot: ClusterSnapshot, node: str, name: str) -> bool:
+    reports = (view.report_of(node) for view in snapshot.services if view.name == name)
+    return any(Reason(Code.OUTDATED, (AFTER_REMOVAL,)) in report.reasons for report in reports if report)
+
+
 class AccessRuleWatch:
     """Follows a node's returns to the cluster. While it is there, a newer version elsewhere is only an `up` under way."""
 
@@ -87,8 +91,11 @@ class AccessRuleWatch:
         self._together_since_s = (self._together_since_s or now_s) if snapshot.quorum.is_held else None
         together_s = now_s - (self._together_since_s or now_s)
         verdict = judge_access_rules(snapshot, self._node, together_s, self._guard.service)
-        self._outdated_since_s = (self._outdated_since_s or now_s) if verdict is False else None
-        is_overdue = now_s - (self._outdated_since_s or now_s) >= self._guard.patience_s
+        if verdict is not False:
+            self._outdated_since_s = None
+        elif not self._guard.has_trials or _has_missed_removal(snapshot, self._node, self._guard.service):
+            self._outdated_since_s = self._outdated_since_s or now_s
+        is_overdue = now_s - (self._outdated_since_s or now_s) >= PATIENCE_S
         if verdict is None or (is_confirmed and not self.has_been_away and not is_overdue):
             return is_confirmed
         self.has_been_away &= verdict and together_s < FRESH_S

@@ -1,13 +1,18 @@
 """A reverse proxy that may have missed new guards serves no site."""
 
+from dataclasses import replace
+
 import pytest
 
+from picluster.agent.observation.snapshot_builder import _build_service_node_view
 from picluster.core.conditions.reasons import Code
+from picluster.core.model.messages import ServiceReport
 from picluster.core.model.snapshot import QuorumView
+from picluster.core.version_numbers import choose_version_number
 from picluster.sites.missed_access_rules import (
     AWAY_S,
+    PATIENCE_S,
     REPORTING_S,
-    VPN_PATIENCE_S,
     AccessGuard,
     AccessRuleWatch,
     judge_access_rules,
@@ -56,12 +61,24 @@ def test_a_proxy_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, go
     assert watch.decide(4 + away_s, OUTDATED, is_confirmed=True) is goes_on
 
 
+@pytest.mark.parametrize("is_removal", [False, True])
+def test_a_proxy_that_was_never_away_stops_only_for_a_missed_removal(is_removal):
+    for now_s in range(1_800_000_000, 1_800_000_200):
+        own = ServiceReport(REVERSE_PROXY, RUNNING, version=now_s - 1, digest="old")
+        newest = replace(own, version=choose_version_number(now_s, is_removal=is_removal), digest="new")
+        reasons = _build_service_node_view("pi1", own, newest, None).reasons
+        watch = AccessRuleWatch("pi1")
+        assert watch.decide(1, reverse_proxies((RUNNING, *reasons)), is_confirmed=True), "the removal is under way"
+        assert watch.decide(1 + PATIENCE_S, OUTDATED, is_confirmed=True) is not is_removal, "another update has followed"
+        assert watch.decide(2 + PATIENCE_S, CURRENT, is_confirmed=False)
+
+
 def test_a_vpn_is_judged_by_its_own_version_and_stops_even_if_its_node_was_never_away():
-    guard = AccessGuard("wireguard", "", "", VPN_PATIENCE_S)
+    guard = AccessGuard("wireguard", "", "", has_trials=False)
     outdated = cluster(everywhere(name=REVERSE_PROXY), everywhere((RUNNING, Code.OUTDATED), name="wireguard"))
     assert AccessRuleWatch("pi1").decide(1, outdated, is_confirmed=False)
     assert not AccessRuleWatch("pi1", guard).decide(1, outdated, is_confirmed=False), "after a boot"
     watch = AccessRuleWatch("pi1", guard)
     assert watch.decide(1, outdated, is_confirmed=True), "an up is under way"
-    assert not watch.decide(1 + VPN_PATIENCE_S, outdated, is_confirmed=True)
+    assert not watch.decide(1 + PATIENCE_S, outdated, is_confirmed=True)
     assert watch.decide(99, cluster(everywhere(name="wireguard")), is_confirmed=False)

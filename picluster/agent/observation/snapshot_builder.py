@@ -47,6 +47,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.maintenance import describe_maintenance
+from picluster.core.version_numbers import AFTER_REMOVAL, is_removal_number
 from picluster.failover.ranking import rank_candidates
 from picluster.inventory.app_parts import AppUrls, find_side_parts
 
@@ -548,7 +549,8 @@ def _build_service_node_view(
     A node cannot know by itself that it has missed an update while it was off.
     """
     if newest is not None and 0 < report.version < newest.version and report.digest != newest.digest:
-        report = report.with_state(report.state, Reason(Code.OUTDATED), *report.reasons)
+        values = (AFTER_REMOVAL,) if is_removal_number(newest.version) else ()
+        report = report.with_state(report.state, Reason(Code.OUTDATED, values), *report.reasons)
     usage = data if report.state not in (ServiceState.STOPPED, ServiceState.MISSING) else None
     return ServiceNodeView(
         *(node, report.state, report.for_s, report.note, report.passed_s, report.reasons, report.ports),

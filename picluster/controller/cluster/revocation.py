@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
+from picluster.core.version_numbers import choose_version_number
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
 from picluster.provision.restarts import MISSING_UNIT
@@ -70,7 +71,8 @@ def plan_revocation(access: AccessList, name: str, facts: Mapping[str, Facts], n
     }
     newest = max(before.values(), key=lambda version: version.number, default=Version())
     current = {after[node].digest for node in facts if before[node].digest == newest.digest}
-    number = newest.number if current == {newest.digest} else max(int(now_s), newest.number + 1)
+    next_number = choose_version_number(max(int(now_s), newest.number + 1), is_removal=True)
+    number = newest.number if current == {newest.digest} else next_number
     changes = {}
     for node, one in facts.items():
         version = replace(after[node], number=number) if after[node].digest in current else after[node]

@@ -91,7 +91,9 @@ def remove_site_user(path: Path, login: str, *, yes: bool) -> int:
     elif code == 1:
         missed = join_with_and(sorted(removal.failures))
         show_message(f"{user} was removed, except on {missed}. To finish, run this again, or: picluster up")
-        show_message(f"  Until then, a Pi that was off serves no sites, and one that stayed on still admits {user}")
+        show_message(
+            "  Until then, a Pi that was off serves no sites, and one that stayed on stops serving them within 3 minutes"
+        )
     else:
         show_message(f"{user} can still log in, because no Pi got the change. Run this again")
     return code
