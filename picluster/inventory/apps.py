@@ -48,7 +48,8 @@ class DataFolder:
     may_begin_empty: bool = False
     """Whether the owner has said that it continues no earlier folder."""
     is_unexplained: bool = False
-    """Whether it is an external volume, and the inventory says neither where its data is nor that it starts empty."""
+    """Whether it is an external volume or a read-only folder of Docker's host, and the inventory says neither where its data
+    is nor that it starts empty."""
     name: str = ""
     """Its name in the keys `folders` and `volumes`."""
 
@@ -152,11 +153,20 @@ def list_disposable_paths(inventory: Inventory, service: Service) -> tuple[str, 
     return tuple(dict.fromkeys((*own, *known)))
 
 
+def is_host_path(origin: str) -> bool:
+    """Tell whether the origin of a `DataFolder` is neither beside the Compose file nor a volume of Docker."""
+    return origin.startswith(("/", "~")) and not origin.startswith("/var/lib/docker/volumes/")
+
+
 def explain_external_volume(app: str, folder: DataFolder) -> tuple[str, str]:
     """Return the problem with a folder that `is_unexplained`, and its fix."""
     key = json.dumps(folder.name)
     problem = f"its external volume {posixpath.basename(posixpath.dirname(folder.origin))} would be a new, empty folder"
+    if is_host_path(folder.origin):
+        problem = f"it only reads {folder.origin}, which would be a new, empty folder"
     on_nas = f'If its files are on a NAS, set volumes = {{ {key} = "/mnt/nas" }} and shares = ["/mnt/nas"] in [apps.{app}]'
+    if is_host_path(folder.origin) and folder.origin.startswith("/"):
+        on_nas = f"If each Pi mounts it from a NAS, set shares = [{json.dumps(folder.origin)}] in [apps.{app}]"
     return problem, f'{on_nas}. To start empty, or to copy them with picluster services copy, set folders = {{ {key} = "" }}'
 
 

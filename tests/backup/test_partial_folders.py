@@ -10,7 +10,8 @@ from picluster.controller.recovery.system.controller_files import unpack_control
 from picluster.core.system.files import create_file
 from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import Secrets
-from picluster.services.install.seed_archives import NOT_BROUGHT, pack_seed_archive
+from picluster.services.install.seed_archives import NOT_BROUGHT
+from picluster.services.mounted_folders.system.source import SeedSource
 from tests.apps.compose.test_apps import Desk
 
 INNER_FILE = "./site/server.conf:/server.conf:ro"
@@ -27,7 +28,7 @@ def back_up(folder, mounts, files=("server.conf", "page")):
 
 def list_brought_folders(path):
     seeds = (seed for service in read_inventory(path).services for seed in service.seeds)
-    return [seed.source for seed in seeds if pack_seed_archive(path.parent / seed.source, read_only=seed.read_only)]
+    return [seed.source for seed in seeds if SeedSource(path.parent / seed.source, read_only=seed.read_only).pack()]
 
 
 @pytest.mark.parametrize(

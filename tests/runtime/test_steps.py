@@ -18,7 +18,7 @@ from picluster.errors import VolumeError
 from picluster.runtime.system.checks import watch_health
 from picluster.runtime.system.reverse_proxy import await_handover
 from picluster.services.daemon.start_permits import Permits
-from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.mounted_folders.system.source import SeedSource
 from picluster.services.rules.effects import Permit
 from picluster.volumes.requests import AdmitFolders, CloseVolume, OpenVolume
 from picluster.volumes.system.replicator_socket import read_note
@@ -182,7 +182,7 @@ def test_a_seed_is_planted_once_for_each_archive(script, source, planted):
     assert (start().returncode, (volume / planted).exists()) == (0, False)
     for content in ("first", "second"):
         script.write("conf/name", content)
-        archive = pack_seed_archive(script.root / source, read_only=False)
+        archive = SeedSource(script.root / source, read_only=False).pack()
         (script.root / "archive").write_bytes(archive[:4])
         (script.root / "archive.1").write_bytes(archive[4:])
         outcomes = {(start().returncode, (volume / planted).stat().st_ctime_ns) for _ in range(3)}

@@ -16,11 +16,11 @@ from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_first_few
-from picluster.errors import Mistake, PiclusterError
+from picluster.errors import Mistake
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.install.seed_archives import has_seed_files
 
 DOCUMENT_SUFFIXES = (".json", ".xml", ".csv")
 """Mounted files of these types count as data. Unlike a database or a log, they may have to be there at the first start."""
@@ -57,17 +57,14 @@ def drop_fixed_notes(notes: Iterable[Mistake], app: AppSource) -> Iterator[Mista
 
 
 def list_seed_notes(services: Sequence[Service], inventory: Path, compose: str) -> Iterator[Mistake]:
-    """Yield a note for each read-only folder or file beside the file `inventory`, which says whether `up` copies it.
+    """Yield a note for each read-only folder or file beside the file `inventory` that `up` copies.
 
-    What the containers write is data, and gets no note. `compose` is the file name that the notes cite.
+    `compose` is the file name that the notes cite.
     """
     for source in dict.fromkeys(seed.source for service in services for seed in service.seeds if seed.read_only):
-        try:
-            if pack_seed_archive(inventory.parent / source, read_only=True):
-                fix = "After you edit it on this computer, run picluster up"
-                yield Mistake(compose, None, source, "the Pis get a copy of it", fix)
-        except PiclusterError as error:
-            yield Mistake(compose, None, source, f"it is not copied because {error}", "Use picluster services copy")
+        if has_seed_files(inventory.parent / source):
+            fix = "After you edit it on this computer, run picluster up"
+            yield Mistake(compose, None, source, "the Pis get a copy of it", fix)
 
 
 def describe_local_data(

@@ -22,8 +22,8 @@ from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.external_volumes import settle_shared_volumes
 from picluster.apps.mounts.folder_keys import (
     AppFolders,
-    can_seed_folder,
     check_candidates,
+    list_seeded_folders,
     narrow_candidates,
     read_folders,
     warn_of_single_node_folders,
@@ -378,19 +378,11 @@ def _choose_default_nodes(draft: _Draft, content: Mapping[str, Any]) -> list[str
 
 
 def _find_seeds(draft: _Draft, service: ServiceDraft, all_folders: Sequence[AppFolders]) -> Iterator[Seed]:
-    """Yield a seed, the content that `up` copies into the volume, for each path beside the Compose file that is mounted.
-
-    A folder that contains the inventory is skipped.
-    """
-    places = draft.folders.places
-    written_volumes = {mount.volume for other in draft.imported.services for mount in other.mounts if not mount.read_only}
-    for name in dict.fromkeys(mount.volume for mount in service.mounts):
-        is_beside = name in places and places[name].origin.startswith(".") and places[name].volume and places[name].path
-        is_seeded = is_beside and can_seed_folder(places[name], all_folders)
-        if source := is_seeded and draft.project.make_path_relative_to_inventory(
-            draft.table.findings.source, places[name].origin
-        ):
-            yield Seed(places[name].volume, places[name].path, source, read_only=name not in written_volumes)
+    """Yield a seed, the content that `up` copies into the volume, for each path beside the Compose file that the container
+    sees."""
+    for place, is_written in list_seeded_folders(draft.folders, service.mounts, all_folders):
+        source = draft.project.make_path_relative_to_inventory(draft.table.findings.source, place.origin)
+        yield Seed(place.volume, place.path, source, read_only=not is_written)
 
 
 def _collect_sections(draft: _Draft, all_folders: Sequence[AppFolders], default_nodes: list[str]) -> Sections:

@@ -25,7 +25,7 @@ from picluster.core.portable.permissions import is_private
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.apps import OptionalFiles
 from picluster.provision.steps import MAX_INLINE_BYTES
-from picluster.services.install.seed_archives import NOT_BROUGHT
+from picluster.services.install.seed_archives import NOT_BROUGHT, OUTSIDE_FOLDER
 
 COMPOSE_FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that `docker compose` looks for, in its order."""
@@ -35,8 +35,7 @@ OVERRIDE_FILE_NAMES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
-OUTSIDE = ".outside"
-"""The subfolder in which a project from another machine keeps the files that were outside its folder there."""
+OUTSIDE = OUTSIDE_FOLDER
 
 
 class ProjectFileError(PiclusterError):
@@ -247,13 +246,9 @@ class ComposeProject:
         )
 
     def make_path_relative_to_inventory(self, inventory: str, path: str) -> str:
-        """Return a path of the Compose file relative to the inventory's folder, or "" if it contains the inventory and its
-        secrets."""
+        """Return a path of the Compose file relative to the inventory's folder."""
         place = Path(os.path.normpath(ProjectFolder(self.folder).resolve_path(path)))
-        inventory_folder = Path(inventory).resolve().parent
-        return (
-            "" if inventory_folder.is_relative_to(place) else Path(format_relative_path(place, inventory_folder)).as_posix()
-        )
+        return Path(format_relative_path(place, Path(inventory).resolve().parent)).as_posix()
 
     def convert_to_services(self, target: ConversionTarget, inventory: Path | str) -> ConvertedProject:
         """Convert the project into services, volumes, files and notes for the inventory at this path. Raises

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Any
 
@@ -10,7 +10,8 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
-from picluster.inventory.apps import AppSource, DataFolder, Weight
+from picluster.inventory.apps import AppSource, DataFolder, Weight, is_host_path
+from picluster.inventory.service_spec import MountSpec
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.volumes.inventory import is_path
 
@@ -29,6 +30,8 @@ class AppFolders:
     shares: Sequence[str]
     written: Sequence[DataFolder]
     """The folders that a container may write to."""
+    inner_written: Sequence[DataFolder] = ()
+    """The writable mounts within these."""
 
     @property
     def volume_folders(self) -> tuple[DataFolder, ...]:
@@ -55,7 +58,9 @@ def read_folders(
 
     A folder that `volumes` puts into one of the `shares` is added to the shares of its services.
     """
-    places = _place_folders(table, imported.volumes, has_all_mounts=not imported.stopped)
+    mounts = [mount for service in imported.services for mount in service.mounts]
+    written = {mount.volume for mount in mounts if not mount.read_only}
+    places = _place_folders(table, imported.volumes, written, has_all_mounts=not imported.stopped)
     for service in imported.services:
         paths = dict.fromkeys(places[mount.volume].path for mount in service.mounts if mount.volume in places)
         service.shares += [
@@ -63,9 +68,11 @@ def read_folders(
         ]
     nodes = keys["nodes"] if isinstance(keys.get("nodes"), list) else []
     used_shares = [share for service in imported.services for share in service.shares]
-    mounts = (mount for service in imported.services for mount in service.mounts)
     writable_folders = [places[mount.volume] for mount in mounts if mount.volume in places and not mount.read_only]
-    folders = AppFolders(table, address, nodes, places, used_shares, writable_folders)
+    inner = [
+        _locate_mount(mount, places) for mount in mounts if mount.volume in places and mount.path and not mount.read_only
+    ]
+    folders = AppFolders(table, address, nodes, places, used_shares, writable_folders, inner)
     if folders.node_folders and len(nodes) != 1:
         problem = f"each node would have different files in {folders.node_folders[0]}"
         table.add(
@@ -74,9 +81,12 @@ def read_folders(
     return folders
 
 
-def _place_folders(table: Table, volumes: Sequence[Volume], *, has_all_mounts: bool) -> dict[str, DataFolder]:
+def _place_folders(
+    table: Table, volumes: Sequence[Volume], written: Collection[str], *, has_all_mounts: bool
+) -> dict[str, DataFolder]:
     """Return the volume and path of each mounted folder, as the keys `volume`, `folders` and `volumes` say; record
-    mistakes. Without `has_all_mounts`, the keys may also name the folders of stopped services."""
+    mistakes. Without `has_all_mounts`, the keys may also name the folders of stopped services. `written` names the
+    volumes that a container may write to."""
     app = table.path[-1]
     own_volume = table.read_string("volume", quote_value(app)) or app
     renamed_folders = table.read_string_table("folders", '{ "new-name" = "old-name" }')
@@ -105,12 +115,13 @@ def _place_folders(table: Table, volumes: Sequence[Volume], *, has_all_mounts: b
         name, _, path = place.partition("/")
         # `add` puts a volume that apps share into a folder of one of them, which says nothing of its data.
         is_explained = earlier_name is not None or not name or (name != own_volume and not path)
+        is_filled_elsewhere = volume.name not in written and is_host_path(volume.origin)
         places[volume.name] = DataFolder(
             volume.origin,
             name,
             path if name else place,
             may_begin_empty=earlier_name == "",
-            is_unexplained=volume.is_external and not is_explained,
+            is_unexplained=(volume.is_external or is_filled_elsewhere) and not is_explained,
             name=volume.folder if known_folders.count(volume.folder) == 1 else volume.origin,
         )
     separate_places = [
@@ -140,20 +151,24 @@ def _is_inside(inner: DataFolder, outer: DataFolder) -> bool:
     return is_within(f"{inner.volume}/{inner.path}", f"{outer.volume}/{outer.path}")
 
 
-def can_seed_folder(place: DataFolder, apps: Sequence[AppFolders]) -> bool:
-    """Return whether a folder may be filled from the files beside the Compose file without disturbing other mounts.
+def list_seeded_folders(
+    app: AppFolders, mounts: Iterable[MountSpec], apps: Sequence[AppFolders]
+) -> Iterator[tuple[DataFolder, bool]]:
+    """Yield the folders from beside the Compose file that a container with these mounts sees, and whether any container may
+    write to them. One that lies within a mount counts too, since it has to be there at the start."""
+    mounted = [_locate_mount(mount, app.places) for mount in mounts if mount.volume in app.places]
+    inner = (place for place in (*app.volume_folders, *app.inner_written) if any(_is_inside(place, one) for one in mounted))
+    for place in dict.fromkeys((*mounted, *inner)):
+        if place.origin.startswith(".") and place.volume and place.path:
+            yield place, any(_is_inside(place, written) for other in apps for written in other.written)
 
-    A seed replaces its folder at a start, and so would take it from under the containers of another app. That is safe only
-    for apps that all read the same settings, since an edit restarts them together.
-    """
-    other_folders = [other for app in apps for other in app.volume_folders if other is not place]
-    inner_folders = [other for other in other_folders if _is_inside(other, place)]
-    if inner_folders:
-        is_same = all(_is_inside(place, other) for other in inner_folders)
-        if not is_same or any(_is_inside(writable, place) for app in apps for writable in app.written):
-            return False
-    is_read_only = not any(writable is place for app in apps for writable in app.written)
-    return not (is_read_only and any(_is_inside(place, writable) for app in apps for writable in app.written))
+
+def _locate_mount(mount: MountSpec, places: Mapping[str, DataFolder]) -> DataFolder:
+    """A writable mount within another one is a folder of its own. A read-only one is a part of the outer folder."""
+    place = places[mount.volume]
+    if mount.read_only or not mount.path:
+        return place
+    return DataFolder(f"{place.origin}/{mount.path}", place.volume, f"{place.path}/{mount.path}".lstrip("/"))
 
 
 def narrow_candidates(address: str, keys: Mapping[str, Any], apps: Iterable[AppFolders]) -> dict[str, Any]:

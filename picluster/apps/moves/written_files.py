@@ -9,12 +9,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from picluster.apps.moves.listings import Listing
 from picluster.core.model.containers import Volume
 from picluster.provision.remote.edits.caches import is_cache
+from picluster.runtime.rules.seed_archive import STORES
 from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.layers.usage import make_printable
 from picluster.volumes.install.volume_space import COPIES
 
 MOST_NAMED = 10
-OWN_FOLDERS = (".replaced-", ".incoming", f"{LAYER_FOLDERS}/")
+OWN_FOLDERS = (".replaced-", ".incoming", f"{STORES}/", f"{LAYER_FOLDERS}/")
 LAYER_FILES = re.compile(rf"{LAYER_FOLDERS}/[^/]+/current/files(?=/)")
 
 

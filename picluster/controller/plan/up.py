@@ -6,6 +6,7 @@
     apply       in parallel, except for running agents, and services that run on several nodes: these are restarted
                 one after the other. Agents get a new epoch in the order in which no address is lost
     update      changes of installed services come last, and undo themselves if they fail (`picluster.services.updates`)
+    folders     mounted folders reach their volumes before the starts that need them (`picluster.services.mounted_folders`)
     check       only after changes: the second plan has to be empty. New settings of apps need none, since they had a trial
     reboot      only with --reboot, and for changes that need it, one node after the other
     verify      a majority receives every agent, and every address is held and answers, and so does every service
@@ -23,7 +24,7 @@ from dataclasses import field, replace
 from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.install.agent import INVENTORY
 from picluster.controller.cluster.epoch_order import group_into_epoch_waves
-from picluster.controller.edits.guard import EditGuard
+from picluster.controller.edits.guard import REFUSED, EditGuard
 from picluster.controller.edits.holdings import FirstStart
 from picluster.controller.plan.address_probes import Reach
 from picluster.controller.plan.node_planner import NodePlanning
@@ -52,6 +53,7 @@ from picluster.provision.plan import Change, ChangeTarget, NodePlan, Plan, Targe
 from picluster.provision.steps import ChangeUnit, Stamp, Step, Write
 from picluster.services.layers.update_notices import describe_left_files, list_recreated_services
 from picluster.services.layers.usage import GetLayerUsage
+from picluster.services.mounted_folders.commands.delivery import FILE_CONFLICT, FolderDelivery
 from picluster.services.orders.control import describe_broken_change
 from picluster.services.updates.deployment import Deployment, DeploymentResult
 from picluster.services.updates.notices import describe_effects
@@ -107,9 +109,10 @@ class ClusterProvisioner:
         allow_downgrade: bool = False,
         updates: Updates | None = None,
         edits: EditGuard | None = None,
+        folders: FolderDelivery | None = None,
     ) -> None:
         """Prepare a run. Without `updates`, services get their changes directly, with no trial. Without `edits`, no edit is
-        judged."""
+        judged. Without `folders`, only the small mounted folders arrive."""
         self._inventory = inventory
         self._pool = pool
         self._planner = planner
@@ -117,6 +120,7 @@ class ClusterProvisioner:
         self._pause = pause
         self._updates = updates
         self._edits = edits
+        self._folders = folders
         self._allow_downgrade = allow_downgrade
         self._cluster = Cluster(pool, inventory, pause, patience_s)
         self._verification = Verification(self._cluster, reach)
@@ -131,10 +135,20 @@ class ClusterProvisioner:
         if self._edits:
             plan = self._edits.review(survey.plan, survey.facts, only)
             survey = replace(survey, plan=plan, first_starts=self._edits.verdict.first_starts)
-        survey = self._plan_updates(survey)
+        survey = self._review_folders(self._plan_updates(survey))
         effects = describe_effects(self._inventory.services, survey.plan.nodes, survey.deployment.updates, survey.facts)
         notices = (*survey.plan.notices, *effects, *self._describe_left_files(survey))
         return replace(survey, plan=replace(survey.plan, notices=notices))
+
+    def _review_folders(self, survey: Survey) -> Survey:
+        """Return the survey with what happens to mounted folders, or without any changes if that is refused."""
+        if self._folders is None or survey.plan.refusals or not survey.covers("services"):
+            return survey
+        notices, refusals = self._folders.review(survey.plan, survey.facts)
+        if not refusals:
+            return replace(survey, plan=replace(survey.plan, notices=(*survey.plan.notices, *notices)))
+        nodes = tuple(NodePlan(node.node, problem=node.problem or REFUSED) for node in survey.plan.nodes)
+        return replace(survey, plan=Plan(nodes, (), tuple(refusals)), deployment=Deployment(), first_starts=())
 
     def _describe_left_files(self, survey: Survey) -> Iterator[str]:
         """Ask the nodes that run the containers which the plan recreates what these have outside their mounts."""
@@ -220,6 +234,11 @@ class ClusterProvisioner:
         """Apply the plan, with its moves of data and updates of apps, wait for the agents and services, and return the
         report. The first rehearsal of the `new` apps is waited for. With `with_reboots`, the nodes that need it reboot one
         at a time."""
+        if any(refusal.code == FILE_CONFLICT for refusal in survey.plan.refusals):
+            return Report(tuple(self._prepare_nodes(survey).values()), 0.0)
+        folders = self._folders if survey.covers("services") and not survey.plan.refusals else None
+        if folders:
+            folders.send_ahead()
         has_moved_data = self._edits is not None and self._edits.begin()
         if has_moved_data:
             survey = self._plan_after_stop(survey)
@@ -231,8 +250,13 @@ class ClusterProvisioner:
         if with_reboots:
             results |= self._reboot_waiting_nodes(survey, deployed, results)
         report = Report(tuple(results.values()), 0.0, troubles=unfinished, is_unfinished=bool(unfinished))
-        report = self._verify_cluster(report, survey, deployed, new, has_moved_data=has_moved_data)
-        return replace(add_update_results(report, deployed.endings), took_s=time.monotonic() - self._began_s)
+        report = self._verification.check_agents(report, changed=report.changed or has_moved_data or bool(deployed.endings))
+        if folders:
+            report = replace(report, troubles=(*report.troubles, *folders.complete(self._cluster, ready)))
+        report = self._verify_cluster(report, survey, deployed, new)
+        failed = [name for ending in deployed.endings if ending.failure for name in ending.names]
+        report = add_update_results(report, deployed.endings, folders.report(failed) if folders and ready else None)
+        return replace(report, took_s=time.monotonic() - self._began_s)
 
     def await_answers(self, services: Sequence[Service], informant: str) -> list[str]:
         """Wait until these services answer, as the node `informant` sees it. Return why any does not."""
@@ -468,16 +492,9 @@ class ClusterProvisioner:
 
     # ── verify ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _verify_cluster(
-        self, report: Report, survey: Survey, deployed: DeploymentResult, new: Collection[str], *, has_moved_data: bool
-    ) -> Report:
-        """Wait for the agents, the services and the rehearsals of the `new` apps, mark the folders with data, and return the
-        report with any problems added.
-
-        `has_moved_data` counts as a change, so that the agents are waited for even if the report has none. Services and
-        rehearsals are awaited only if the survey covers services.
-        """
-        report = self._verification.check_agents(report, changed=report.changed or has_moved_data or bool(deployed.endings))
+    def _verify_cluster(self, report: Report, survey: Survey, deployed: DeploymentResult, new: Collection[str]) -> Report:
+        """Wait for the services and the rehearsals of the `new` apps, mark the folders with data, and return the report with
+        any problems added. Services and rehearsals are awaited only if the survey covers services."""
         if survey.covers("services"):
             services = deployed.list_installed_services(self._inventory.services)
             untouched = survey.deployment.find_untouched(services) if _is_proven_by_trials(survey, deployed) else ()
@@ -559,13 +576,22 @@ def _restarts_unit(change: Change, unit: str) -> bool:
     return any(isinstance(step, ChangeUnit) and (step.name, step.state) == (unit, "restarted") for step in change.steps)
 
 
-def add_update_results(report: Report, endings: Sequence[UpdateOutcome]) -> Report:
-    """Return the report with a line for each successful update of an app, and a problem for each failed one."""
+def add_update_results(
+    report: Report, endings: Sequence[UpdateOutcome], hidden: Mapping[str, Sequence[str]] | None = None
+) -> Report:
+    """Return the report with a line for each successful update of an app, and a problem for each failed one.
+
+    `hidden` says by app which changed files its mounts hide. Such an app gets no ✓.
+    """
     failures = ["\n".join((ending.failure, *ending.notes)) for ending in endings if ending.failure]
-    lines = [
-        line
-        for ending in endings
-        if not ending.failure
-        for line in (ending.describe(), *(f"    {note}" for note in ending.notes))
-    ]
+    unreported = dict(hidden or {})
+    lines = []
+    for ending in (ending for ending in endings if not ending.failure):
+        found = [text for app in ending.subject.split(" and ") for text in unreported.pop(app, ())]
+        notes = (note for note in ending.notes if not note.endswith(tuple(found)))  # the trial tells some of it too
+        result = ending.describe()
+        lines.append(f"! {result[2:]}, but it does not see all of your changes" if found else result)
+        lines += [f"    {note}" for note in (*found, *notes)]
+    for app, texts in unreported.items():
+        lines += [f"! {app} does not see all of your changes", *(f"    {text}" for text in texts)]
     return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines), failed_updates=tuple(failures))

@@ -12,6 +12,13 @@ from picluster.provision.software.standalone import build_standalone_program
 
 PROGRAM = "picluster.services.builds.system.program"
 LOADER = "import sys, zlib; i = sys.stdin.buffer; exec(zlib.decompress(i.read(int(i.readline()))))"
+LOADER_COMMAND = shlex.join(["python3", "-IBS", "-Xutf8", "-c", LOADER, "/"])
+
+
+def pack_program(module: str) -> bytes:
+    """Return the beginning of the input for `LOADER_COMMAND`. The program reads the rest."""
+    program = zlib.compress(build_standalone_program(module).encode())
+    return b"%d\n" % len(program) + program
 
 
 class SendBuildOrder(UploadRequest[int]):
@@ -22,11 +29,10 @@ class SendBuildOrder(UploadRequest[int]):
     data: Iterable[bytes] = ()
 
     def command(self) -> str:
-        return shlex.join(["python3", "-IBS", "-Xutf8", "-c", LOADER, "/"])
+        return LOADER_COMMAND
 
     def pieces(self) -> Iterator[bytes]:
-        program = zlib.compress(build_standalone_program(PROGRAM).encode())
-        yield b"%d\n" % len(program) + program + json.dumps(self.order).encode() + b"\n"
+        yield pack_program(PROGRAM) + json.dumps(self.order).encode() + b"\n"
         yield from self.data
 
     def read(self, reply: Reply) -> int:

@@ -24,7 +24,8 @@ from picluster.provision.node_context import SourceFile
 from picluster.provision.secrets import Secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.services.containers.private_values import has_hidden_values
-from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.mounted_folders.layout import find_layouts
+from picluster.services.mounted_folders.system.source import SeedSource
 from picluster.services.outgoing.folder_filter import find_private_files
 from picluster.services.outgoing.private_files import OWN_SECRETS
 
@@ -59,8 +60,8 @@ def read_service_files(
 ) -> ServiceFiles:
     """Read the files, secrets, certificates and seeds of all services from this machine.
 
-    `path` is that of the inventory. Missing certificates are left out, and so are seeds that cannot be packed, of which
-    `warn` hears unless they are folders of data. `fallback` stands in for files and secrets that cannot be read. Raises
+    `path` is that of the inventory. Missing certificates are left out, and so are seeds that belong to a cluster, of which
+    `warn` hears. `fallback` stands in for files and secrets that cannot be read. Raises
     InventoryError with all mistakes.
     """
     contents, mistakes = _read_with_mistakes(inventory, path, secrets, warn, fallback or ServiceFiles({}, {}))
@@ -123,15 +124,22 @@ def _read_with_mistakes(
 
 
 def _pack_seeds(inventory: Inventory, path: Path, warn: Callable[[str], None]) -> Iterator[tuple[str, SourceFile]]:
-    """Yield the name and archive of each seed. One that cannot be packed is skipped, with a warning unless it is data."""
-    folder = path.parent
-    private = find_private_files(path, apps_of(inventory).values())
-    for name, seed in {seed_name(seed): seed for service in inventory.services for seed in service.seeds}.items():
+    for name, source in list_seed_sources(inventory, path).items():
         try:
-            yield name, SourceFile(pack_seed_archive(folder / seed.source, read_only=seed.read_only, private=private), 0o600)
+            yield name, SourceFile(source.pack(warn), 0o600)
         except PiclusterError as error:
-            if seed.read_only or (folder / seed.source).is_file():  # otherwise it is a folder of data
-                warn(f"! {seed.source} is not copied to the Pis because {error}. Use picluster services copy instead")
+            warn(f"! A mounted folder is not copied to the Pis: {error}")
+
+
+def list_seed_sources(inventory: Inventory, path: Path) -> dict[str, SeedSource]:
+    """Return the local files of each seed, by its `seed_name`. `path` is that of the inventory."""
+    seeds = {seed_name(seed): seed for service in inventory.services for seed in service.seeds}
+    private = find_private_files(path, apps_of(inventory).values()) if seeds else None
+    layouts = find_layouts(inventory.services, path.parent.resolve().as_posix())
+    return {
+        name: SeedSource(path.parent / seed.source, read_only=seed.read_only, private=private, layout=layouts[seed])
+        for name, seed in seeds.items()
+    }
 
 
 def seed_name(seed: Seed) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -110,16 +110,31 @@ class FolderFilter:
 
     def walk(self) -> Iterator[Path]:
         """Yield `top` and all that may be sent below it, sorted, without following links. Raises OSError."""
-        unvisited = [(self.top, "")]
+        return (self.top / inner_path for inner_path, _ in self.walk_statuses())
+
+    def walk_statuses(
+        self, skipped: Collection[str] = (), note_unreadable: Callable[[str], None] | None = None
+    ) -> Iterator[tuple[str, os.stat_result]]:
+        """Like `walk`, but yield the paths within `top` with their `lstat`, and nothing at or below the `skipped` ones.
+
+        With `note_unreadable`, that hears of errors instead, and a file that has vanished is none.
+        """
+        unvisited = [""]
         while unvisited:
-            path, inner_path = unvisited.pop()
-            status = path.lstat()
-            if inner_path and self.holds_back(inner_path, status):
+            path = self.top / (inner_path := unvisited.pop())
+            try:
+                status = path.lstat()
+                if inner_path and (inner_path in skipped or self.holds_back(inner_path, status)):
+                    continue
+                children = sorted(path.iterdir(), reverse=True) if stat.S_ISDIR(status.st_mode) else []
+            except OSError as error:
+                if note_unreadable is None:
+                    raise
+                if not isinstance(error, FileNotFoundError):
+                    note_unreadable(inner_path)
                 continue
-            yield path
-            if stat.S_ISDIR(status.st_mode):
-                children = sorted(path.iterdir(), reverse=True)
-                unvisited += [(child, f"{inner_path}/{child.name}".lstrip("/")) for child in children]
+            yield inner_path, status
+            unvisited += [f"{inner_path}/{child.name}".lstrip("/") for child in children]
 
     def describe(self) -> list[str]:
         """Return the lines that tell the owner what has been held back so far."""

@@ -64,6 +64,8 @@ def add(desk, capsys):
         ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "but port 80 is no longer open at 10.8.0.1"),
         (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "its address was 192.168.1.53"),
         (f"{WEB}, volumes: ['pages:/p:ro']", PAGES, "!", "its external volume pages would be a new, empty folder"),
+        (f"{WEB}, volumes: ['/srv/music:/m:ro']", "", "!", "it only reads /srv/music, which would be a new, empty folder"),
+        (f"{WEB}, volumes: ['/srv/music:/m:ro', '/srv/music/new:/n']", "", "✓", "can fail over"),
     ],
 )
 def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsys, keys, more, mark, words):
@@ -79,7 +81,6 @@ def test_what_is_certain_of_its_placement_and_data_is_in_the_verdict(desk, capsy
         (f"{WEB}, pid: host", "", "only its own processes"),
         (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "do not have /var/lib/docker"),
         (f"{WEB}, volumes: ['/var/run/docker.sock:/s']", "", "no Docker socket"),
-        (f"{WEB}, volumes: ['/opt/none/settings:/s:ro']", "", "It becomes an empty folder"),
         (f"{WEB}, volumes: ['/data/none/films:/films']", "", "must fit on its Pis: /data/none/films"),
         (f"{WEB}, volumes: ['./login.json:/login.json']", "", "It mounts login.json, which this computer does not have"),
         (f"{WEB}, volumes: ['pages:/p']", "\nvolumes: {pages: }", "replicated pages"),
@@ -145,11 +146,11 @@ def test_the_new_sections_are_quoted_on_request(desk, capsys, option):
     assert ("[apps.news]" in capsys.readouterr().out) is (option != "--yes")
 
 
-@pytest.mark.parametrize(("size", "words"), [(10, "the Pis get a copy of it"), (3_000_000, "not copied because it exceeds")])
-def test_a_copy_is_promised_only_if_up_makes_it(desk, capsys, size, words):
+@pytest.mark.parametrize("size", [10, 3_000_000])
+def test_a_copy_is_promised_whatever_its_size(desk, capsys, size):
     write_service(desk, f"{WEB}, volumes: ['./public:/www:ro']").write({"news/public/photo.jpg": ""})
     (desk.folder / "news/public/photo.jpg").write_bytes(random.Random(0).randbytes(size))
-    assert [words in line for line in add(desk, capsys) if "news/public" in line] == [True]
+    assert ["the Pis get a copy of it" in line for line in add(desk, capsys) if "news/public" in line] == [True]
 
 
 def test_a_volume_that_another_app_writes_is_shared_without_a_reservation(desk, capsys):

@@ -32,7 +32,7 @@ def test_ten_apps_get_a_line_each_and_only_a_note_gets_more(add_stacks):
     apps = {f"app{number}": "volumes: ['./data:/data']" for number in range(9)}
     output = add_stacks((), **apps, films="volumes: ['./data:/data', '/mnt/nas/media:/media:ro']")
     assert [output.count(app) for app in apps] == [output.count(f"✓ {app} ") for app in apps] == [1] * 9
-    assert "\n✓ films " in output
+    assert "\n! films " in output
     assert "For films:" in output
     assert "It becomes an empty folder" in output
 

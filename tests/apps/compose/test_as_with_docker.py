@@ -96,7 +96,7 @@ def test_a_container_has_the_names_of_those_in_its_networks(tmp_path):
     assert [name for name, network in networks.items() if network.is_internal] == ["news-db"]
 
 
-def test_only_folders_beside_the_file_are_seeds_and_never_that_of_the_inventory(tmp_path):
+def test_only_folders_beside_the_file_are_seeds(tmp_path):
     mounts = "['./conf:/a:ro', './data:/b', './data/in:/c:ro', '/opt/x:/d', '~/y:/e', './app.db:/f']"
     seeds = desk_with(tmp_path, f"volumes: {mounts}").services()["news-web"].seeds
     assert [(seed.source, seed.read_only) for seed in seeds] == [
@@ -104,7 +104,7 @@ def test_only_folders_beside_the_file_are_seeds_and_never_that_of_the_inventory(
         ("news/data", False),
         ("news/app.db", False),
     ]
-    assert desk_with(tmp_path, "volumes: ['..:/all']").services()["news-web"].seeds == ()
+    assert [seed.source for seed in desk_with(tmp_path, "volumes: ['..:/all']").services()["news-web"].seeds] == ["."]
 
 
 @pytest.mark.parametrize("line", ["OOMPolicy=continue", "TimeoutStartSec=infinity", "After=container-news-db.service"])

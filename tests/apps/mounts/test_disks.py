@@ -114,7 +114,6 @@ def test_a_disk_that_is_left_lacks_the_folders_that_were_copied(desk, monkeypatc
     ("mount", "is_plain"),
     [
         *((mount, False) for mount in ("/mnt/nas/a:/a", "/data:/a:rshared", "/var/lib:/a", "/etc/ssl/private:/a", "/:/a")),
-        ("/opt/certificates:/a:ro", True),
         *((mount, True) for mount in ("/mnt/nas/a:/a:ro", "/:/a:ro,rslave", "/etc/localtime:/a", "/lib/modules:/a")),
         ("../settings:/a:ro", True),
     ],

@@ -13,6 +13,7 @@ from picluster.cli.main import main
 from picluster.core.model.containers import is_within
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.loader import list_inventory_warnings
+from picluster.services.mounted_folders.layout import find_layouts
 from tests.apps.mounts.home import Home
 
 FILMS = PathSize(stored_bytes=900 * 10**9, full_bytes=900 * 10**9)
@@ -214,21 +215,23 @@ def test_apps_that_were_exported_with_one_folder_come_back_together(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("mount", "other_mount", "has_seed"),
+    ("mount", "other_mount", "read_only"),
     [
         ("../www:/www:ro", "../www:/out", False),
         ("../www:/www", "../www:/out:ro", False),
-        ("../www:/www:ro", "../www/new:/out", False),
-        ("../www:/www:ro", "../www/new:/out:ro", False),
+        ("../www:/www:ro", "../www/new:/out", True),
+        ("../www:/www:ro", "../www/new:/out:ro", True),
         ("../www/new:/www:ro", "../www:/out", False),
-        ("../www/new:/www", "../www:/out", True),
+        ("../www/new:/www", "../www:/out", False),
         ("../www:/www:ro", "../www:/out:ro", True),
         ("../www:/www:ro", "../other:/out", True),
     ],
 )
-def test_no_seed_replaces_a_folder_under_another_app(tmp_path, mount, other_mount, has_seed):
+def test_no_seed_replaces_files_that_another_app_may_have_written(tmp_path, mount, other_mount, read_only):
     home = Home(tmp_path, site=mount, builder=other_mount).add("site", "builder")
-    assert bool(home.service("site").seeds) is has_seed
+    [seed] = home.service("site").seeds
+    layout = find_layouts([home.service("site"), home.service("builder")], "/desk")[seed]
+    assert (seed.read_only, layout.inner_mounts) == (read_only, ("new",) if "/new" in other_mount else ())
 
 
 @pytest.mark.parametrize(("mount", "is_warned"), [("/music:ro", True), ("/music", False), ("/config:ro", True)])

@@ -14,7 +14,8 @@ from picluster.apps.moves.commands.replaced_folders import describe_replaced_fil
 from picluster.apps.moves.commands.transfer import plan_copies
 from picluster.inventory.files import read_inventory
 from picluster.runtime.system.mounts.seeds import apply_seed
-from picluster.services.install.seed_archives import MOST_PACKED_BYTES, NOT_BROUGHT, pack_seed_archive
+from picluster.services.install.seed_archives import MOST_PACKED_BYTES, NOT_BROUGHT
+from picluster.services.mounted_folders.system.source import SeedSource
 from tests import patience
 from tests.apps.moves.test_docker_settings import OldMachine
 
@@ -55,7 +56,7 @@ def move_and_start(old):
         shutil.copytree(pair.source, top / pair.folder, dirs_exist_ok=True)
     [service] = (service for service in inventory.services if service.app)
     for seed in service.seeds:
-        if packed := pack_seed_archive(old.path.parent / seed.source, read_only=seed.read_only):
+        if packed := SeedSource(old.path.parent / seed.source, read_only=seed.read_only).pack():
             apply_seed(top, seed.path, packed)
     [source] = (mount.source for mount in service.container.mounts if mount.target == "/www")
     return read_files(top / os.path.relpath(source, volume.path))

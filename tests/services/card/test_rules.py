@@ -7,11 +7,10 @@ from pathlib import Path
 import pytest
 
 import picluster
-from picluster.errors import PiclusterError
 from picluster.provision.remote.failure import Failure
 from picluster.services.card.schedule import is_check_due
 from picluster.services.card.system.direct_exec import parse_exec_arguments
-from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.mounted_folders.system.source import SeedSource
 from picluster.services.system.container_process import ContainerCommand, build_process
 
 HOME = "HOME=/home/app"
@@ -73,5 +72,4 @@ def test_the_manual_has_a_limit_for_each_folder_that_picluster_keeps_on_a_card()
 
 def test_a_large_folder_of_settings_is_not_brought_to_the_cards(tmp_path):
     (tmp_path / "film").write_bytes(os.urandom(2_100_000))
-    with pytest.raises(PiclusterError, match="2 MB"):
-        pack_seed_archive(tmp_path, read_only=False)
+    assert len(SeedSource(tmp_path, read_only=False).pack()) < 1_000, "it goes straight into the volume"

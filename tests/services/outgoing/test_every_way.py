@@ -26,7 +26,7 @@ from picluster.services.build_source.source import EntryKind
 from picluster.services.build_source.system.context import read_content, read_source
 from picluster.services.commands.copy_files import list_upload
 from picluster.services.files.system.packing import pack_tree
-from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.mounted_folders.system.source import SeedSource
 from picluster.services.outgoing.folder_filter import find_private_files, list_linked_files
 from tests.apps.compose.folder import HOME
 from tests.apps.moves import test_transfer
@@ -126,7 +126,7 @@ def by_build(desk, folder):
 
 
 def by_mount(desk, folder):
-    return list_archive(gzip.decompress(pack_seed_archive(folder, read_only=False, private=desk.private)))
+    return list_archive(gzip.decompress(SeedSource(folder, read_only=False, private=desk.private).pack()))
 
 
 def by_cp(desk, folder):

@@ -14,9 +14,8 @@ from picluster.apps.moves.listings import COARSEST_TIME_S, Entry
 from picluster.apps.moves.system.old_paths import list_tree
 from picluster.core.model.containers import Seed, Volume, is_within
 from picluster.core.model.inventory import Inventory
-from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
-from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.install.seed_archives import has_seed_files
 
 
 def describe_replaced_files(inventory_path: Path, inventory: Inventory, members: Sequence[GroupMember]) -> Iterator[str]:
@@ -32,7 +31,7 @@ def describe_replaced_files(inventory_path: Path, inventory: Inventory, members:
     for seed in dict.fromkeys(seed for service in services for seed in service.seeds if seed.read_only):
         copy = inventory_path.parent / seed.source
         source = _find_docker_path(seed, copies)
-        if not source or not _is_brought(copy):
+        if not source or not has_seed_files(copy):
             continue
         listing = {name.decode(errors="surrogateescape"): entry for name, entry in list_tree(host, source).items()}
         if names := [name for name, entry in listing.items() if _is_missing_or_older(copy / name, entry)]:
@@ -67,13 +66,6 @@ def _find_docker_path(seed: Seed, copies: Mapping[Volume, Sequence[FolderPair]])
     outer_pairs = (pair for pair in pairs if is_within(seed.path, pair.folder))
     pair = max(outer_pairs, key=lambda pair: len(pair.folder), default=None)
     return pair.source + seed.path.removeprefix(pair.folder) if pair else ""
-
-
-def _is_brought(copy: Path) -> bool:
-    try:
-        return bool(pack_seed_archive(copy, read_only=True))
-    except PiclusterError:  # `up` has said that it does not bring this
-        return False
 
 
 def _is_missing_or_older(file: Path, entry: Entry) -> bool:

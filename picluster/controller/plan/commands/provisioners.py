@@ -27,6 +27,7 @@ from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.provision.steps import Blob
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.containers.image_choice import ContainerImages
+from picluster.services.mounted_folders.commands.delivery import FolderDelivery
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import Rollout
 from picluster.services.updates.update import UpdateContext
@@ -65,7 +66,8 @@ class ProvisionerFactory:
         refuse_second_backup_password(self._session, inventory)
         material = self.prepare_material(settings, inventory, content)
         wheels = partial(self._fetch_wheels, settings.wheels)
-        planner = NodePlanner(inventory, settings.installed_files.merge_into(material), wheels, images)
+        for_nodes = settings.installed_files.merge_into(material)
+        planner = NodePlanner(inventory, for_nodes, wheels, images)
         allowed = settings.allow_downgrade
         updates = self._configure_updates(settings, inventory)
         pool = self._session.pool
@@ -91,6 +93,7 @@ class ProvisionerFactory:
             settings.is_recovery,
             None if settings.is_recovery else StoredHistory(self._session, inventory, material.backup),
         )
+        folders = FolderDelivery(inventory, self._session.path, for_nodes.service_files, pool)
         return ClusterProvisioner(
             inventory,
             pool,
@@ -100,6 +103,7 @@ class ProvisionerFactory:
             allow_downgrade=allowed,
             updates=updates,
             edits=edits if settings.guards_edits else None,
+            folders=None if settings.is_recovery else folders,
         )
 
     def prepare_material(self, settings: UpSettings, inventory: Inventory, content: bytes) -> Material:

@@ -9,6 +9,7 @@ from itertools import count, takewhile
 from pathlib import Path
 
 MARK = "user.picluster.seed"
+"""The extended attribute of a seeded folder or file. It is copied with the data."""
 
 
 def read_archive(first_piece: str) -> bytes:
@@ -18,12 +19,10 @@ def read_archive(first_piece: str) -> bytes:
 
 
 def read_seed_mark(path: str | os.PathLike[str]) -> tuple[str, str]:
-    """Return the digests of the last archive and of the seeded files from the path's attribute, or two empty strings."""
+    """Return the digest of the last archive and the name of its listing from the path's attribute, or two empty strings."""
     with suppress(OSError):
-        archive_digest, _, files_digest = (
-            os.getxattr(path, MARK, follow_symlinks=False).decode(errors="replace").partition(" ")
-        )
-        return archive_digest, files_digest
+        archive_digest, _, listing = os.getxattr(path, MARK, follow_symlinks=False).decode(errors="replace").partition(" ")
+        return archive_digest, listing
     return "", ""
 
 

@@ -1,186 +1,190 @@
-"""Puts the owner's files into a volume before a container starts, unless containers have written there.
+"""Brings a folder of a volume to the owner's version of its files, before a container starts.
 
-    python -m picluster.runtime.system.mounts.seeds NOTE VOLUME PATH ARCHIVE
-
-So `./conf` follows the owner's edits, and `./data` only begins with the owner's files. An extended attribute has the archive
-that was looked at last, and a digest of the files that it has brought; it is copied with the data. If the archive is not
-used, a line in the file NOTE says why.
+`picluster.runtime.rules.seed_merge` decides. The folder's mark names the listing that was delivered last. A merge is
+recorded before its first change, and the next start completes an interrupted one, whichever version that start is for.
 """
 
 from __future__ import annotations
 
 import hashlib
-import io
 import os
-import shutil
-import stat
-import sys
 import tarfile
 import time
-from collections.abc import Iterator
-from itertools import islice
-from pathlib import Path
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
 
-from picluster.runtime.places import READ_ONLY_SEED
-from picluster.runtime.system.mounts.folders import open_folder
+from picluster.runtime.rules.seed_archive import parse_seed_archive
+from picluster.runtime.rules.seed_listing import FOLDER, Entry, Listing
+from picluster.runtime.rules.seed_merge import Merge, describe_hidden_files
+from picluster.runtime.system.mounts.folders import open_folder, split_path
 from picluster.runtime.system.mounts.seed_marks import MARK, read_archive, read_seed_mark
+from picluster.runtime.system.mounts.seed_store import LISTING, SeedStore
+from picluster.runtime.system.mounts.seeded_files import SeededFiles, set_permissions
+from picluster.runtime.system.notes import complain, read_text, say, write_text
 
-OWNER_OF_COPY = "user.picluster.owner-of-copy"
-# These two folders are at the top of the volume.
-STAGED = ".picluster-seed"
-REPLACED = ".picluster-seed-replaced"
-# No archive exceeds these limits, so the rest of a folder with data need not be read.
-MOST_ENTRIES = 2_001
-LARGEST_BYTES = 8_000_000
+DELIVERY_S = 300.0
+POLL_S = 2.0
+EARLIER_WORK_FOLDER = ".picluster-seed-replaced"
+"""Where 0.10.0 has left a folder if the power was cut while it was replaced."""
 
 
-def apply_seed(top: Path, path: str, packed: bytes) -> bool:
-    """Replace `path` in the volume `top` by the archive's files, unless containers have written there. Raises OSError.
+class NotDeliveredError(Exception):
+    """The folder is empty, and the volume lacks the files for it."""
 
-    A read-only seed is used even then, and the old files are set aside. Nothing is replaced if the archive is the same as
-    last time, or the path passes a link. The result is False only if the archive has changed and is not used, which the
-    owner should be told. `packed` is the content of the tar.gz archive.
+
+class SeededFolder:
+    """Methods raise OSError. Those that change the folder need the lock of the volume."""
+
+    def __init__(self, volume: str, path: str) -> None:
+        self._volume = volume
+        self._path = path
+        self.files = SeededFiles(volume, path)
+        self.store = SeedStore(volume, path)
+
+    def has_archive(self, archive_digest: str) -> bool:
+        return read_seed_mark(f"{self._volume}/{self._path}")[0] == archive_digest
+
+    def find_base(self, new: Listing) -> Listing | None:
+        """Return what was delivered last: no entries if the folder is new, and None if that is unknown."""
+        name = read_seed_mark(f"{self._volume}/{self._path}")[1]
+        if name.startswith(LISTING):
+            return self.store.read_listing(name.removeprefix(LISTING))
+        if next(self.files.walk("", new.own_mounts), None) is None:
+            return Listing({})
+        return self.files.recover_listing(name, new) if name else None
+
+    def plan(self, base: Listing | None, new: Listing) -> Merge:
+        return Merge(base, new, self.files, self._path, set(self.store.read_state().hidden))
+
+    def list_missing(self, merge: Merge, new: Listing) -> list[str]:
+        """Return the paths whose files the store needs for this merge, and lacks."""
+        return [path for path in merge.writes if not self.store.has_content(new.entries[path])]
+
+    def complete_open_merge(self) -> None:
+        if listings := self.store.read_open_merge():
+            self._carry_out(*listings, "-")
+
+    def deliver(self, new: Listing, archive_digest: str, contents: Mapping[str, bytes]) -> Merge:
+        """Raises NotDeliveredError, and then has changed nothing."""
+        base = self.find_base(new)
+        merge = self.plan(base, new)
+        for digest in contents.keys() & {new.entries[path].content for path in merge.writes}:
+            self.store.add_content(digest, [contents[digest]])
+        if merge.is_first and (new.unreadable or self.list_missing(merge, new)):
+            raise NotDeliveredError
+        self._set_mark("-", read_seed_mark(f"{self._volume}/{self._path}")[1])
+        self.store.open_merge(base, new)
+        return self._carry_out(base, new, archive_digest, merge)
+
+    def _carry_out(self, base: Listing | None, new: Listing, archive_digest: str, merge: Merge | None = None) -> Merge:
+        merge = merge or self.plan(base, new)
+        missing = set(self.list_missing(merge, new))
+        merge.hidden += sorted(missing)
+        writes = [path for path in merge.writes if path not in missing]
+        entries = {path: self.files.choose_permissions(path, merge.old.get(path), new.entries[path]) for path in writes}
+        for path in merge.replaced if base and base.is_streamed else ():
+            with self.files.locate(path) as place:
+                self.store.keep_content(place, merge.old[path])
+        for path in (path for path in merge.set_aside if path not in missing):
+            self.files.set_aside(path)
+        for path in reversed([path for path in merge.removals if path not in missing]):
+            (self.files.clear if path in entries and self.files.identify(path) == FOLDER else self.files.remove)(path)
+        self._write(entries, merge, new)
+        for path in merge.permissions:
+            with self.files.locate(path) as place:
+                set_permissions(place, self.files.choose_permissions(path, merge.old.get(path), new.entries[path]))
+        self.store.record_merge(new, merge.hidden, merge.held_back)
+        self._set_mark("-", LISTING + new.compute_id())
+        self.store.close_merge()
+        self._set_mark(archive_digest, LISTING + new.compute_id())
+        return merge
+
+    def _write(self, entries: Mapping[str, Entry], merge: Merge, new: Listing) -> None:
+        """An edited file gets the present time, by which caches such as Python's notice it."""
+        uses = Counter(entry.content for entry in entries.values())
+        for path, old in merge.old.items():  # an undo needs it, as for a file that was renamed
+            uses[old.content] += path not in new.entries or new.entries[path].content != old.content
+        parent, name = split_path(self.store.locate_draft())
+        with open_folder(parent) as folder:
+            for path, entry in entries.items():
+                uses[entry.content] -= 1
+                self.store.make_draft(folder / name, entry, is_last_use=not uses[entry.content])
+                set_permissions(folder / name, entry)
+                if not merge.is_first:
+                    os.utime(folder / name, follow_symlinks=False)
+                self.files.put(path, folder / name, new)
+                if entry.is_file and not uses[entry.content]:
+                    self.store.drop_content(entry)
+
+    def _set_mark(self, archive_digest: str, listing_name: str) -> None:
+        if self.files.identify(""):
+            with self.files.locate("") as place:
+                os.setxattr(place, MARK, f"{archive_digest} {listing_name}".encode(), follow_symlinks=False)
+
+
+def apply_seed(volume: str | os.PathLike[str], path: str, packed: bytes) -> list[str]:
+    """Bring `path` in the volume to the version of this archive. Return a sentence for whatever the app does not get of it.
+
+    Raises OSError and NotDeliveredError. If the volume lacks the files of a later version, as after a restore, the folder
+    stays as it is.
     """
-    if not _has_no_links(top, path):
-        return True  # the container's start tells of that link
-    target = top / path
+    volume = os.fspath(volume)
+    if _passes_link(volume, path):
+        return []  # the container's start tells of that link
+    if not os.path.lexists(f"{volume}/{path}"):
+        with suppress(FileNotFoundError):
+            os.rename(f"{volume}/{EARLIER_WORK_FOLDER}/{path}", f"{volume}/{path}")
+    folder = SeededFolder(volume, path)
+    folder.complete_open_merge()
     archive_digest = hashlib.sha256(packed).hexdigest()
-    if not os.path.lexists(target) and os.path.lexists(top / REPLACED / path):  # the power was cut between two renames
-        (top / REPLACED / path).rename(target)
-    last_archive_digest, seeded_digest = read_seed_mark(target)
-    if last_archive_digest == archive_digest:
-        return True
-    for work_folder in (STAGED, REPLACED):
-        shutil.rmtree(top / work_folder, ignore_errors=True)
-    (top / STAGED).mkdir(mode=0o700)
-    is_read_only = _unpack_seed(packed, top / STAGED)
-    staged = top / STAGED / "seed"
-    present_digest = _hash_files(target)
-    staged_digest = _hash_files(staged)
-    is_untouched = present_digest in (None, seeded_digest, staged_digest)
-    is_just_moved = not last_archive_digest and present_digest is not None and present_digest == staged_digest
-    if is_untouched or is_read_only:
-        _keep_moved_owners(target, staged, is_just_moved=is_just_moved)
-    os.setxattr(
-        staged if is_untouched or is_read_only else target,
-        MARK,
-        f"{archive_digest} {staged_digest if is_untouched or is_read_only else seeded_digest}".encode(),
-    )
-    if is_untouched or is_read_only:
-        aside = top / (REPLACED if is_untouched else f".replaced-{time.strftime('%Y-%m-%d-%H%M%S')}") / path
-        os.sync()
-        if os.path.lexists(target):
-            aside.parent.mkdir(parents=True, exist_ok=True)
-            target.rename(aside)
-        target.parent.mkdir(parents=True, exist_ok=True)
-        staged.rename(target)
-    for work_folder in (STAGED, REPLACED):
-        shutil.rmtree(top / work_folder, ignore_errors=True)
-    return is_untouched or is_read_only or not last_archive_digest
+    if folder.has_archive(archive_digest):
+        return []
+    archive = parse_seed_archive(packed)
+    if new := archive.listing or folder.store.read_listing(archive.listing_id):
+        merge = folder.deliver(new, archive_digest, archive.contents)
+        return list(describe_hidden_files(path, merge.hidden, merge.held_back))
+    if next(folder.files.walk("", archive.own_mounts), None) is None:
+        raise NotDeliveredError
+    return [f"{path} has the files of an earlier version. To bring yours, run picluster up"]
 
 
-def _keep_moved_owners(present: Path, staged: Path, *, is_just_moved: bool) -> None:
-    """A move brings files with the owners that their app needs, while the copies on the controller all belong to its user.
-
-    So a moved file keeps its owner through all edits, until its copy is given to someone else.
-    """
-    if present.is_symlink() or staged.is_symlink() or not present.exists():
-        return
-    owner_of_copy = _format_owner(staged)
-    was_kept = OWNER_OF_COPY in os.listxattr(present) and os.getxattr(present, OWNER_OF_COPY) == owner_of_copy
-    if (is_just_moved or was_kept) and _format_owner(present) != owner_of_copy:
-        os.setxattr(staged, OWNER_OF_COPY, owner_of_copy)
-        status = present.lstat()
-        os.lchown(staged, status.st_uid, status.st_gid)
-    for child in staged.iterdir() if staged.is_dir() else ():
-        _keep_moved_owners(present / child.name, child, is_just_moved=is_just_moved)
+def _passes_link(volume: str, path: str) -> bool:
+    parts = path.split("/")
+    return any(os.path.islink("/".join((volume, *parts[:length]))) for length in range(1, len(parts) + 1))
 
 
-def _format_owner(path: Path) -> bytes:
-    status = path.lstat()
-    return f"{status.st_uid}:{status.st_gid}".encode()
+def _apply_when_delivered(volume: str, path: str, first_piece: str, patience_s: float) -> list[str]:
+    """`up` brings a large folder only after it has installed the app. Until then, the start is no failure."""
+    deadline_s = time.monotonic() + patience_s
+    is_announced = False
+    while True:
+        try:
+            with open_folder(volume, create=False) as folder:
+                folder.lock()  # several containers may have it
+                return apply_seed(volume, path, read_archive(first_piece))
+        except NotDeliveredError:
+            if time.monotonic() >= deadline_s:
+                raise
+        if not is_announced:
+            say(f"waiting for picluster up to bring your files to {volume}/{path}")
+            is_announced = True
+        time.sleep(POLL_S)
 
 
-def _has_no_links(top: Path, path: str) -> bool:
-    """Tell whether no part of `path` below `top` is a symbolic link."""
-    return not any((top / part).is_symlink() for part in (Path(path), *Path(path).parents[:-1]))
-
-
-def _unpack_seed(packed: bytes, folder: Path) -> bool:
-    """Unpack the archive into `folder`, and return whether it is marked as read-only for containers.
-
-    Only root writes the archives, and no path in one passes a link. `packed` is the content of the tar.gz archive. Modes are
-    restored, and owners too if the caller is root.
-    """
-    with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
-        for entry in archive:
-            file = folder / entry.name
-            content = archive.extractfile(entry) if entry.isfile() else None
-            if content:
-                file.write_bytes(content.read())
-            elif entry.isdir():
-                file.mkdir()
-            else:
-                file.symlink_to(entry.linkname)
-            if os.geteuid() == 0:
-                os.lchown(file, entry.uid, entry.gid)
-            if not entry.issym():
-                file.chmod(entry.mode)
-        return READ_ONLY_SEED in archive.pax_headers
-
-
-def _hash_files(path: Path) -> str | None:
-    """Return a digest of the names and contents of the files at or below `path`, or None if there are none. Special files
-    and those over `LARGEST_BYTES` count only by name, and the walk ends once `MOST_ENTRIES` is exceeded.
-
-    Owners, modes and empty folders do not count, since entry points and mounts change those.
-    """
-    digest = hashlib.sha256()
-    files = list(islice(_walk_files(path), MOST_ENTRIES + 1))
-    for file in files:
-        status = file.lstat()
-        is_small_file = stat.S_ISREG(status.st_mode) and status.st_size <= LARGEST_BYTES
-        if file.is_symlink():
-            content = os.fsencode(file.readlink())
-        elif is_small_file:
-            content = file.read_bytes()
-        else:
-            content = b"other"
-        digest.update(os.fsencode(file.relative_to(path)) + b"\0" + hashlib.sha256(content).digest())
-    return digest.hexdigest() if files else None
-
-
-def _walk_files(path: Path) -> Iterator[Path]:
-    """Yield everything but folders at or below `path`, in sorted order and without following links."""
-    if path.is_dir() and not path.is_symlink():
-        for child in sorted(path.iterdir()):
-            yield from _walk_files(child)
-    elif os.path.lexists(path):
-        yield path
-
-
-def main(note: str, volume: str, path: str, first_piece: str) -> int:
-    """Apply a seed archive to `path` in the volume, write to the file `note` if it is not used, and return the exit code.
+def main(note: str, volume: str, path: str, first_piece: str, patience_s: float = DELIVERY_S) -> int:
+    """Apply a seed archive to `path` in the volume, add to the file `note` what is not used, and return the exit code.
 
     The archive has further pieces in `first_piece`.1 and so on.
     """
     try:
-        with open_folder(volume, create=False) as folder:
-            folder.lock()  # several containers may have it
-            is_used = apply_seed(Path(volume), path, read_archive(first_piece))
-        if not is_used:
-            print(line := f"your edit of {path} is not used because the app has written its own files to {volume}/{path}")
-            Path(note).parent.mkdir(parents=True, exist_ok=True)
-            with Path(note).open("a", encoding="utf-8") as file:
-                print(line, file=file)
+        for line in _apply_when_delivered(volume, path, first_piece, patience_s):
+            say(line)
+            write_text(note, f"{read_text(note)}{line}\n")
+    except NotDeliveredError:
+        complain(f"your files have not arrived in {volume}/{path}, so the app does not start. Run picluster up")
+        return 1
     except (OSError, EOFError, tarfile.TarError) as error:
-        print(
-            f"{volume}/{path} could not be populated: {error}. Free up space in its volume, or run picluster up",
-            file=sys.stderr,
-        )
+        complain(f"{volume}/{path} could not be populated: {error}. Free up space in its volume, or run picluster up")
         return 1
     return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,1 @@
+"""Brings the folders that apps mount from the owner's computer to their volumes, and tells what does not arrive."""

@@ -1,0 +1,1 @@
+"""The part of `picluster up` that delivers mounted folders."""
