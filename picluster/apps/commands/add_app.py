@@ -148,8 +148,11 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     if planned.obstacle or needs.doubts or needs.missing_files or needs.external_volumes:
         yield f"Fix the errors, then run: picluster check. To remove the app instead: picluster services remove {name}"
     yield f"To deploy it, now and after each edit: {format_up_command(path)}"
-    if has_volume and data_bytes == 0:
+    are_beside = [folder.origin.startswith(".") for folder in apps_of(planned.after)[name].data if folder.origin]
+    if has_volume and (data_bytes == 0 or all(are_beside)):  # `up` brings the folders beside the Compose file
         yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"
+    elif has_volume and any(are_beside):
+        yield f"If Docker has data of it in volumes or other folders: picluster services copy {name}"
     elif has_volume:
         amount = f"its {format_size(data_bytes)} of data" if data_bytes else "its data (only root can see the size)"
         yield f"To copy {amount}: picluster services copy {name}"
