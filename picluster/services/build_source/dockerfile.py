@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from types import MappingProxyType
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.errors import InventoryError, Mistake
@@ -57,7 +57,7 @@ class Dockerfile:
 
         Raises InventoryError for an invalid name, or a stage for another processor.
         """
-        resolver = _Resolver(self, platform)
+        resolver = Resolver(self, platform)
         images: dict[str, BaseImage] = {}
         for number in resolver.list_needed_stages():
             resolver.check_platform(self.stages[number].instructions[0])
@@ -76,7 +76,7 @@ class Dockerfile:
         features = list_lacking_features(podman_version)
         return tuple(
             Mistake(self.name, instruction.line, "", f"Podman {podman_version} does not support {feature.name}", feature.fix)
-            for instruction in map(_drop_needless_flags, self._list_needed_instructions())
+            for instruction in map(drop_needless_flags, self._list_needed_instructions())
             for feature in features
             if feature.is_used(instruction)
         )
@@ -97,61 +97,53 @@ class Dockerfile:
         local_paths = [path for path in paths if not path.startswith("<<") and not REMOTE_SOURCE.match(path)]
         return None if any(set(path) & set("$\"'\\") for path in local_paths) else tuple(dict.fromkeys(local_paths))
 
-    def format_for_podman(self, platform: str, names: Mapping[str, str] = MappingProxyType({})) -> str:
-        """Return the text to build, in which each instruction keeps its line.
-
-        Base images have their full reference, or what `names` gives for that. A stage that the target does not need is
-        empty, since old releases of Podman parse it anyway.
-        """
-        resolver = _Resolver(self, platform, names)
-        needed_stages = resolver.list_needed_stages()
-        lines = self.text.split("\n")
-        for number, stage in enumerate(self.stages):
-            for instruction in stage.instructions:
-                if instruction.keyword == "FROM":
-                    base = resolver.spell_source(_read_base(instruction), number) if number in needed_stages else SCRATCH
-                    rest = f"{base} AS {stage.name}" if stage.name else base
-                    new_lines = replace(instruction, flags=(), rest=rest).format_lines()
-                elif number not in needed_stages:
-                    new_lines = [""] * len(instruction.lines)
-                elif (changed := resolver.rewrite_flags(instruction, number)) != instruction:
-                    new_lines = changed.format_lines()
-                else:
-                    continue
-                lines[instruction.line - 1 : instruction.line - 1 + len(new_lines)] = new_lines
-        return "\n".join(lines)
+    @contextmanager
+    def blame(self, instruction: Instruction) -> Iterator[None]:
+        """Turn a ValueError into an InventoryError with the instruction's line."""
+        try:
+            yield
+        except ValueError as error:
+            raise _make_error(
+                self.name, instruction.line, str(error), "Correct this line, or the args of the build"
+            ) from None
 
     def _list_needed_instructions(self) -> list[Instruction]:
-        numbers = {number for platform in PLATFORMS for number in _Resolver(self, platform).list_needed_stages()}
+        numbers = {number for platform in PLATFORMS for number in Resolver(self, platform).list_needed_stages()}
         return [instruction for number in sorted(numbers) for instruction in self.stages[number].instructions]
 
 
-class _Resolver:
+class Resolver:
     """Finds out what the names in `FROM`, `--from` and `--mount` mean on one platform."""
 
-    def __init__(self, file: Dockerfile, platform: str, names: Mapping[str, str] = MappingProxyType({})) -> None:
+    def __init__(self, file: Dockerfile, platform: str) -> None:
         self._file = file
-        self._names = names
         system, self._architecture, variant = (*platform.split("/"), "")[:3]
         facts = {"PLATFORM": platform, "OS": system, "ARCH": self._architecture, "VARIANT": variant}
-        self._variables = {f"{side}{name}": value for side in ("BUILD", "TARGET") for name, value in facts.items()}
         arguments = dict(file.arguments)
-        for word in (word for instruction in file.preamble for word in WORD.findall(instruction.rest)):
-            name, equals, default = word.partition("=")
-            if name in arguments or equals:
-                self._variables[name] = arguments.get(name, expand_word(default, self._variables))
+        names = ((f"{side}{name}", value) for side in ("BUILD", "TARGET") for name, value in facts.items())
+        self.variables = {name: arguments.get(name, value) for name, value in names}
+        """The arguments before the first stage, and those that BuildKit defines."""
+        for instruction in file.preamble:
+            for name, equals, default in (word.partition("=") for word in WORD.findall(instruction.rest)):
+                if name in arguments:
+                    self.variables[name] = arguments[name]
+                elif equals:
+                    with file.blame(instruction):
+                        self.variables[name] = expand_word(default, self.variables)
 
     def resolve(self, word: str, stage: int) -> int | str:
         """Return the number of the stage before `stage` that the word names, or else the image's name."""
-        name = expand_word(word, self._variables)
+        name = expand_word(word, self.variables)
         earlier = enumerate(self._file.stages[:stage])
         return next((number for number, other in earlier if name and name.lower() in (other.name, str(number))), name)
 
     def list_sources(self, stage: int) -> Iterator[tuple[Instruction, int | str]]:
         for instruction in self._file.stages[stage].instructions:
-            words = [_read_base(instruction)] if instruction.keyword == "FROM" else instruction.read_flags("from")
+            words = [read_base(instruction)] if instruction.keyword == "FROM" else instruction.read_flags("from")
             words += [mount["from"] for mount in instruction.list_mounts() if "from" in mount]
-            yield from ((instruction, self.resolve(word, stage)) for word in words)
+            with self._file.blame(instruction):
+                sources = [self.resolve(word, stage) for word in words]
+            yield from ((instruction, source) for source in sources)
 
     def list_needed_stages(self) -> list[int]:
         needed = {self._file.target}
@@ -162,39 +154,18 @@ class _Resolver:
 
     def check_platform(self, instruction: Instruction) -> None:
         for written in instruction.read_flags("platform"):
-            platform = expand_word(written, self._variables).replace("aarch64", "arm64").replace("x86_64", "amd64")
+            with self._file.blame(instruction):
+                platform = expand_word(written, self.variables).replace("aarch64", "arm64").replace("x86_64", "amd64")
             if platform not in ("", "linux") and self._architecture not in platform.split("/"):
                 problem = f"this stage is for {platform}, but the Pis need {self._architecture}"
                 raise _make_error(self._file.name, instruction.line, problem, "Delete --platform")
 
-    def spell_source(self, word: str, stage: int) -> str:
-        source = self.resolve(word, stage)
-        if isinstance(source, int):
-            return self._file.stages[source].name or str(source)
-        reference = source if source == SCRATCH else expand_image_reference(source)
-        return self._names.get(reference, reference)
 
-    def rewrite_flags(self, instruction: Instruction, stage: int) -> Instruction:
-        """Podman 4.3 needs the `type` of a mount, and needs it first."""
-        flags = []
-        for flag in _drop_needless_flags(instruction).flags:
-            alone = replace(instruction, flags=(flag,))
-            if sources := alone.read_flags("from"):
-                flags.append(f"--from={self.spell_source(sources[0], stage)}")
-            elif mounts := alone.list_mounts():
-                mount = mounts[0] | ({"from": self.spell_source(mounts[0]["from"], stage)} if "from" in mounts[0] else {})
-                options = ",".join(f"{key}={value}" if value else key for key, value in mount.items())
-                flags.append(f'--mount="{options}"' if " " in options else f"--mount={options}")
-            else:
-                flags.append(flag)
-        return replace(instruction, flags=tuple(flags))
-
-
-def _read_base(instruction: Instruction) -> str:
+def read_base(instruction: Instruction) -> str:
     return next(iter(WORD.findall(instruction.rest)), "")
 
 
-def _drop_needless_flags(instruction: Instruction) -> Instruction:
+def drop_needless_flags(instruction: Instruction) -> Instruction:
     return replace(instruction, flags=tuple(flag for flag in instruction.flags if not NEEDLESS_FLAG.fullmatch(flag)))
 
 

@@ -36,6 +36,8 @@ class Origin:
     """The digest of the build's input."""
     bases: Mapping[str, str] = field(default_factory=dict)
     """The digest that the tag of each base image had."""
+    generation: str = ""
+    """Changes with each build without the cache. Later builds use only the cached steps of their generation."""
 
 
 def parse_bases(text: str) -> dict[str, str]:
@@ -60,7 +62,8 @@ def record_origin(notes: Mapping[str, str], image: str, origin: Origin) -> dict[
 def read_origin(manifest: bytes) -> Origin:
     annotations = json.loads(manifest).get("annotations") or {}
     source = annotations.get(f"{ANNOTATION}source", UNKNOWN_SOURCE)
-    return Origin(source, parse_bases(annotations.get(f"{ANNOTATION}bases", "")))
+    bases = parse_bases(annotations.get(f"{ANNOTATION}bases", ""))
+    return Origin(source, bases, annotations.get(f"{ANNOTATION}generation", ""))
 
 
 def format_manifest(configuration: Descriptor, layers: Sequence[Descriptor], origin: Origin, now_s: float) -> bytes:
@@ -69,6 +72,7 @@ def format_manifest(configuration: Descriptor, layers: Sequence[Descriptor], ori
         "org.opencontainers.image.created": datetime.fromtimestamp(now_s, UTC).isoformat(),
         f"{ANNOTATION}source": origin.source,
         f"{ANNOTATION}bases": format_bases(origin.bases),
+        f"{ANNOTATION}generation": origin.generation,
     }
     manifest = {"schemaVersion": 2, "mediaType": MANIFEST_TYPES[0], "config": configuration, "layers": layers}
     return json.dumps({**manifest, "annotations": annotations}).encode()

@@ -3,39 +3,21 @@
 No Pi is booted: this machine's Podman stands in.
 """
 
-import hashlib
-import io
 import json
-import posixpath
-import tarfile
 
 import pytest
 
-from picluster.core.model.containers import is_within
 from picluster.inventory.apps import builds_of
 from picluster.inventory.files import read_inventory
 from picluster.services.build_source.system.context import read_secrets, read_source
 from picluster.services.builds.system.node_build import BuildJob, build_on_node, survey_workshop
 from tests.apps.compose.test_apps import APP, HOME
+from tests.docker_judge.built_images import describe_built_image, describe_docker_image, list_differences
 from tests.docker_judge.docker import docker_machine
 from tests.services.builds.local_node import ARCHITECTURE, NEEDS, local_node, make_base
 
 pytestmark = [pytest.mark.machine, pytest.mark.needs(*NEEDS)]
 BASE_SETTINGS = {"Env": ["PATH=/bin"], "Cmd": ["sh"]}
-SETTINGS = (
-    "Env",
-    "Cmd",
-    "Entrypoint",
-    "User",
-    "WorkingDir",
-    "ExposedPorts",
-    "Volumes",
-    "Healthcheck",
-    "StopSignal",
-    "Shell",
-)
-MOUNT_POINTS = ("/dev", "/etc", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/run", "/run/secrets")
-"""Podman leaves these empty files and folders in the layer of a `RUN`."""
 TREE = ("a.md", "b.txt", "x.log", "docs/a.md", "docs/old/c.md", "docs/old/d.txt", "src/docs/e.txt", "src/f.log", "é [1].js")
 PATTERNS = {
     "top": "*.md\n#b.txt\n/src/../x.log\n",
@@ -85,7 +67,7 @@ RUN --mount=type=secret,id=file --mount=type=secret,id=other,target=/token \\
     cat /run/secrets/file /token | busybox sha256sum >/proof
 """
 BUILDS = {
-    "stages": {"args": {"BASE": "busybox", "GREETING": "it's ${WHO}"}, "target": "app", "labels": {"given": "yes"}},
+    "stages": {"args": {"BASE": "busybox", "GREETING": "it's ${WHO}"}, "target": "app", "labels": {"given": 'a "$$A"'}},
     "last": {"args": ["BASE=busybox"]},
     "inline": {"dockerfile_inline": "FROM busybox:1\nCOPY shortcut /followed\nCOPY . /all\n"},
     "secrets": {"dockerfile": "../secrets.txt", "secrets": ["file", {"source": "variable", "target": "other"}]},
@@ -113,52 +95,13 @@ def write_project(folder, *, on_windows):
     (folder / "tree/shortcut").symlink_to("docs/a.md")
 
 
-def describe_image(configuration, layers):
-    """Return the settings and the files, in one dict."""
-    files = {}
-    for layer in layers:
-        with tarfile.open(fileobj=io.BytesIO(layer)) as archive:
-            for member in archive:
-                path = posixpath.normpath(f"/{member.name}")
-                folder, name = posixpath.split(path)
-                if name.startswith(".wh."):
-                    removed = folder if name == ".wh..wh..opq" else posixpath.join(folder, name.removeprefix(".wh."))
-                    files = {
-                        other: facts for other, facts in files.items() if other == folder or not is_within(other, removed)
-                    }
-                elif name:
-                    content = archive.extractfile(member).read() if member.isfile() else b""
-                    content = content if len(content) < 100 else hashlib.sha256(content).hexdigest()
-                    files[path] = (
-                        member.type,
-                        f"{member.mode & 0o7777:o}",
-                        member.uid,
-                        member.gid,
-                        member.linkname,
-                        content,
-                    )
-    settings = json.loads(configuration)["config"]
-    labels = {
-        key: value for key, value in (settings.get("Labels") or {}).items() if not key.startswith("com.docker.compose")
-    }
-    settings |= {"Labels": labels, "Env": sorted(settings["Env"]), "WorkingDir": settings.get("WorkingDir") or "/"}
-    files = {path: facts for path, facts in files.items() if facts[-1] or path not in MOUNT_POINTS}
-    return files | {key: settings.get(key) or None for key in (*SETTINGS, "Labels")}
-
-
 def build_with_docker(base):
     with docker_machine() as docker:
         docker.load("busybox:1", BASE_SETTINGS, base.parts[1].data)
         write_project(docker.home / "news", on_windows=False)
         print(docker.compose("news", "build"))
         for name in BUILDS:
-            docker.run(f"docker save --output /home/image.tar built-{name}")
-            with tarfile.open(docker.home / "image.tar") as archive:
-                [manifest] = json.load(archive.extractfile("manifest.json"))
-                configuration, *layers = (
-                    archive.extractfile(one).read() for one in (manifest["Config"], *manifest["Layers"])
-                )
-            yield name, describe_image(configuration, layers)
+            yield name, describe_docker_image(docker, f"built-{name}")
 
 
 def build_with_picluster(base):
@@ -173,18 +116,28 @@ def build_with_picluster(base):
             bases = [{base.reference: base}[one.reference] for one in source.dockerfile.list_base_images(platform)]
             job = BuildJob(source, platform, bases, read_secrets(build), {}, 0)
             built = build_on_node(node, job, survey_workshop(node, build.image), node.cache, print, print)
-            layers = [node.read_blob(layer["digest"]) for layer in json.loads(node.read_blob(built.digest))["layers"]]
-            yield build.services[0].removeprefix("news-"), describe_image(built.configuration, layers)
+            yield build.services[0].removeprefix("news-"), describe_built_image(node, built)
 
 
 def test_docker_builds_the_same_files_and_settings():
     base = make_base(**BASE_SETTINGS)
     ours, dockers = dict(build_with_picluster(base)), dict(build_with_docker(base))
     assert ours["stages"]["/app/greeting"][-1] == f"it's me//{ARCHITECTURE}\n".encode()
-    differences = [
-        f"{name} {key}: {ours[name].get(key)}, but with Docker {dockers[name].get(key)}"
-        for name in BUILDS
-        for key in sorted({*ours[name], *dockers[name]})
-        if ours[name].get(key) != dockers[name].get(key)
-    ]
+    differences = [f"{name} {text}" for name in BUILDS for text in list_differences(ours[name], dockers[name])]
     assert not differences, "\n".join(differences)
+
+
+def test_exclusions_start_at_the_source():
+    """As in BuildKit's reference of Dockerfiles. Debian's Docker is too old to be asked."""
+    dockerfile = """FROM busybox:1 AS first
+COPY --exclude=*.key --exclude=config/*.ini config/ /one/
+FROM first
+COPY --from=first --exclude=sub /one /two
+COPY --exclude=*.key --exclude=**/b.* . /three
+"""
+    with local_node(13) as node:
+        (node.context / "config/sub").mkdir(parents=True)
+        for name in ("a.key", "a.ini", "sub/b.key"):
+            (node.context / "config" / name).touch()
+        files = [name for name, (member, _) in node.read_files(node.build(dockerfile)).items() if member.isfile()]
+    assert sorted(files) == ["one/a.ini", "one/sub/b.key", "three/config/a.ini", "three/config/a.key", "two/a.ini"]

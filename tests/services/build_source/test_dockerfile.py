@@ -1,4 +1,4 @@
-"""What a Dockerfile needs, and the text that Podman gets."""
+"""What a Dockerfile needs."""
 
 import pytest
 
@@ -41,20 +41,6 @@ def test_only_the_images_that_the_target_needs_are_listed():
     assert list_images("# escape=`\r\nFROM `\r\n  alpine\r\n") == [("alpine", 2)]
 
 
-def test_podman_gets_plain_names_and_flags_on_the_same_lines():
-    text = parse_dockerfile(STAGES, "Dockerfile", (), "app").format_for_podman("linux/arm64", {"ghcr.io/me/uv:1": "abc"})
-    assert text.split("\n")[3:] == [
-        "FROM docker.io/library/golang:1 AS tool-arm64",
-        *("FROM scratch AS tool-amd64", "", "", ""),
-        "FROM tool-arm64 AS tool",
-        "FROM docker.io/library/python:3.12 AS app",
-        *("COPY --from=tool /tool /tool", "", ""),
-        "RUN --mount=type=bind,from=abc,target=/uv --mount=type=bind,source=lock,target=/lock uv sync",
-        'COPY ["app files", "/app/"]',
-        *("FROM scratch", "", "", ""),
-    ]
-
-
 def test_the_paths_that_the_target_reads():
     assert parse_dockerfile(STAGES, "", (), "app").list_context_paths() == ("lock", "app files")
     assert parse_dockerfile("FROM a\nADD https://a.example/b c /\nONBUILD COPY d /", "").list_context_paths() == ("c", "d")
@@ -70,6 +56,9 @@ def test_the_paths_that_the_target_reads():
         ("RUN --network=none true", "--network", ""),
         ("RUN --network=default --mount=type=secret,id=env true", "", ""),
         ("COPY --exclude=*.md . .", "--exclude", ""),
+        ("ADD https://example.org/me/shop.git#v1 /src", "Git", "Git"),
+        ("RUN --mount=target=/src,rw make", "writable", ""),
+        ("RUN --mount=target=/src,rw=false --mount=type=cache,target=/cache,rw make", "", ""),
         ("HEALTHCHECK --start-interval=1s CMD true", "--start-interval", ""),
         ("COPY --parents a/b /", "--parents", "--parents"),
         ("COPY --chmod=u+x a /", "--chmod", "--chmod"),
@@ -84,6 +73,12 @@ def test_missing_features_are_named_with_their_line(line, on_debian_12, on_debia
         assert [(mistake.line, feature in mistake.wrong) for mistake in mistakes] == [(3, True)] * bool(feature)
 
 
+@pytest.mark.parametrize("line", ["COPY --exclude=*.txt hom* /", "COPY --exclude=* --exclude=!a src /"])
+def test_exclusions_that_cannot_be_translated_are_refused(line):
+    [mistake] = parse_dockerfile(f"FROM a\n{line}", "Dockerfile").list_missing_features("5.4.2")
+    assert (mistake.line, "--exclude with" in mistake.wrong) == (2, True)
+
+
 @pytest.mark.parametrize(
     ("text", "target", "message"),
     [
@@ -92,6 +87,8 @@ def test_missing_features_are_named_with_their_line(line, on_debian_12, on_debia
         ("FROM a b", "", "Dockerfile:1: this FROM"),
         ("FROM a AS production", "producton", "no stage .*production"),
         ("\nFROM python:$VERSION", "", "Dockerfile:2: .*python:.* is no image"),
+        ("\nFROM a:${TAG:?needed}", "", r"Dockerfile:2: TAG has no value \(needed\)"),
+        ("ARG A=${B?}\nFROM a", "", "Dockerfile:1: B has no value"),
         ("FROM --platform=linux/amd64 a", "", "for linux/amd64, but the Pis need arm64"),
     ],
 )

@@ -14,13 +14,16 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from picluster.inventory.images.builds import Build
+from picluster.lab.booted.root_system import System, ensure_root_system
 from picluster.provision.node_context import NodeImage
 from picluster.provision.steps import Blob
 from picluster.services.build_source.system.context import read_secrets, read_source
 from picluster.services.builds.pins import map_layers
 from picluster.services.builds.protocol import WORKSHOP
 from picluster.services.builds.system.node_build import BuildJob, build_on_node, survey_workshop
+from picluster.services.containers.install import PACKAGES
 from tests.machines.support.image_server import ARCHITECTURES
+from tests.own_network import outside
 
 NEEDS = ("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 IMAGE = "localhost/shop-web:built"
@@ -28,12 +31,25 @@ BASE = "docker.io/library/busybox:1"
 ARCHITECTURE = ARCHITECTURES.get(platform.machine(), "")
 APART = 'mount -t tmpfs tmpfs /run; umount --quiet /sys/fs/cgroup/unified; ip link set lo up; eval "exec $0"'
 """crun refuses machines with both versions of control groups."""
+OTHER_SYSTEM = """
+mount -t overlay -o lowerdir={system},upperdir={place}/upper,workdir={place}/work overlay {place}/system
+cd {place}/system
+mkdir -p .{place} old
+for folder in /dev /proc /sys {place}; do mount --rbind $folder .$folder; done
+pivot_root . old
+umount --lazy /old
+"""
 SYSTEMD_RUN = '#!/bin/sh\necho "$@" >>"$0.log"\nwhile [ "$1" != -- ]; do shift; done\nshift\nexec "$@"\n'
 """This machine may have no systemd. Booted Pis test the control group."""
 SETTINGS = '[containers]\ndefault_ulimits = []\nkeyring = false\n[engine]\nlock_type = "file"\n'
 
 
-def make_base(reference=BASE, **settings):
+def make_root_system(system):
+    with outside():
+        return ensure_root_system(print, system)
+
+
+def _make_layer():
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         archive.add(shutil.which("busybox"), "bin/busybox")
@@ -41,7 +57,12 @@ def make_base(reference=BASE, **settings):
             link = tarfile.TarInfo(f"bin/{name}")
             link.type, link.linkname = tarfile.SYMTYPE, "busybox"
             archive.addfile(link)
-    layer = Blob(buffer.getvalue())
+    return buffer.getvalue()
+
+
+def make_base(reference=BASE, content=None, **settings):
+    """`content` is a tar file."""
+    layer = Blob(content or _make_layer())
     files = {"type": "layers", "diff_ids": [f"sha256:{layer.digest}"]}
     whole = {"os": "linux", "architecture": ARCHITECTURE, "config": settings, "rootfs": files}
     configuration = Blob(json.dumps(whole).encode())
@@ -56,9 +77,9 @@ def make_base(reference=BASE, **settings):
 
 
 class LocalNode:
-    """It is the node's shell too."""
+    """It is the node's shell too. `system` is a root folder whose programs it runs in place of this machine's."""
 
-    def __init__(self, place: Path):
+    def __init__(self, place: Path, system: Path | None = None):
         self.place = place
         self.root = place / "node"
         self.workshop = self.root / WORKSHOP[1:]
@@ -69,7 +90,14 @@ class LocalNode:
             folder.mkdir(parents=True)
         (self.programs / "systemd-run").write_text(SYSTEMD_RUN)
         (self.programs / "systemd-run").chmod(0o755)
-        (self.programs / "python3").symlink_to(sys.executable)
+        self._entry = OTHER_SYSTEM.format(system=system, place=place) if system else ""
+        if system:
+            for name in ("upper", "work", "system"):
+                (place / name).mkdir()
+        else:
+            (self.programs / "python3").symlink_to(sys.executable)
+        words = [*(["chroot", system] if system else []), "dpkg-query", "--show", "--showformat=${Version}", "podman"]
+        self.podman_version = subprocess.run(words, capture_output=True, text=True, check=False).stdout
         (place / "containers.conf").write_text(SETTINGS)
         self.set_free_memory(2_000)
         self.known_layers = {}
@@ -88,7 +116,7 @@ class LocalNode:
             "PATH": f"{self.programs}:{os.environ['PATH']}",
             "CONTAINERS_CONF": str(self.place / "containers.conf"),
         }
-        words = ["unshare", "--mount", "--net", "sh", "-c", APART, f"{command.removesuffix('/')}{self.root}"]
+        words = ["unshare", "--mount", "--net", "sh", "-c", self._entry + APART, f"{command.removesuffix('/')}{self.root}"]
         self.answers = []
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with subprocess.Popen(words, env=environment, **pipes) as self.process:
@@ -139,7 +167,9 @@ class LocalNode:
 
 
 @contextmanager
-def local_node():
+def local_node(debian=None):
+    """With `debian`, it has that release's Podman."""
+    system = make_root_system(System((*PACKAGES, "python3"), debian=debian)) if debian else None
     with tempfile.TemporaryDirectory(dir="/tmp") as place:  # Podman refuses long paths
-        yield LocalNode(Path(place))
+        yield LocalNode(Path(place), system)
         assert place not in Path("/proc/self/mountinfo").read_text()

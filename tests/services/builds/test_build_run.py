@@ -1,6 +1,7 @@
 """From an edit to a pin, with the real Podman on a node that is a folder."""
 
 import json
+import re
 import tempfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -81,7 +82,9 @@ def test_only_a_new_image_changes_the_pin(node, capsys):
     first = deploy(node, "echo one")
     assert (first[f"{IMAGE} volumes"], "    one\n" in capsys.readouterr().err) == ("/data", True)
 
-    with pytest.raises(PiclusterError, match=r"(?s)pi1 could not build shop-web and shop-worker.*\n    oops\n"):
+    with pytest.raises(
+        PiclusterError, match=r"(?s)pi1 could not build shop-web and shop-worker.*Dockerfile:3.*\n    oops\n"
+    ):
         deploy(node, "echo oops; exit 1")
     assert json.loads((node.place / "home.images.json").read_text()) == first
 
@@ -89,3 +92,14 @@ def test_only_a_new_image_changes_the_pin(node, capsys):
     commented = deploy(node, "echo one")
     assert [key for key in commented if commented[key] != first.get(key)] == [f"{IMAGE} source"]
     assert deploy(node, "echo one", is_forced=True)[f"{IMAGE} earlier"] == first[IMAGE]
+
+
+@pytest.mark.slow
+@pytest.mark.needs(*NEEDS)
+def test_later_builds_keep_the_steps_of_a_build_without_the_cache(node, capsys):
+    dockerfile = "FROM busybox:1\nRUN cat /proc/sys/kernel/random/uuid >/packages\nCOPY app /app\nRUN sh /app\n"
+    (node.context / "Dockerfile").write_text(dockerfile)
+    for number, is_forced in ((1, False), (1, True), (2, False)):
+        deploy(node, f"echo packages $(cat /packages) # {number}", is_forced=is_forced)
+    first, forced, later = re.findall(r"    packages (\S+)", capsys.readouterr().err)
+    assert first != forced == later

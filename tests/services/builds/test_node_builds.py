@@ -203,3 +203,22 @@ def test_a_copy_of_the_context_follows_each_change_of_kind(tmp_path):
         assert (modes, list(outside.iterdir())) == ({one.path: one.mode for one in entries}, [])
     with pytest.raises(BuildError, match="run this again"):
         update_copy(copy, shapes[0], {})
+
+
+@pytest.mark.slow
+@pytest.mark.needs(*NEEDS)
+def test_a_base_with_other_settings_shares_no_cached_step(node):
+    dockerfile = "FROM busybox:1\nRUN echo $WHO >/who\n"
+    for name in ("old", "new"):
+        built = node.build(dockerfile, bases=[make_base(Env=[f"WHO={name}"])])
+        assert node.read_files(built)["who"][1] == f"{name}\n".encode()
+
+
+@pytest.mark.slow
+@pytest.mark.needs(*NEEDS)
+def test_an_argument_is_neither_shown_nor_left_in_the_environment(node):
+    built = node.build("FROM busybox:1\nARG TOKEN\nRUN echo ${#TOKEN} >/length\n", arguments=(("TOKEN", "sesame"),))
+    settings = json.loads(built.configuration)
+    del settings["history"]  # as with Docker
+    assert (node.read_files(built)["length"][1], "STEP 2/3: ARG TOKEN" in node.output) == (b"6\n", True)
+    assert "sesame" not in f"{settings} {node.output}"

@@ -23,7 +23,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import InstallPackages, MakeDirectory, Step
 from picluster.services.build_source.system.context import read_secrets
 from picluster.services.builds.commands.review import Cause, OutdatedImage, require_features
-from picluster.services.builds.pins import Descriptor, map_layers, read_wanted_bases, record_origin
+from picluster.services.builds.pins import Descriptor, map_layers, read_origin, read_wanted_bases, record_origin
 from picluster.services.builds.protocol import WORKSHOP, BuildError, Trouble
 from picluster.services.builds.system.node_build import BuildJob, BuiltImage, WorkshopSurvey, build_on_node, survey_workshop
 from picluster.services.containers.image_choice import ContainerImages
@@ -82,6 +82,7 @@ class BuildRun:
             self._list_known_layers([*bases, *filter(None, [outdated.present])]),
             spare_bytes=2 * spare_bytes(outdated.candidates[node]),  # the node still has to load the result
             uses_cache=outdated.cause is not Cause.FORCED,
+            generation=_choose_generation(outdated),
         )
         self._say(f"building {name} on {node}")
         self._last_lines.clear()
@@ -186,6 +187,13 @@ class BuildRun:
             show_progress(text)
 
 
+def _choose_generation(outdated: OutdatedImage) -> str:
+    """Of two cached steps with one key, Podman takes the older. The next edit would undo a build without the cache."""
+    if outdated.cause is Cause.FORCED:
+        return str(time.time_ns())
+    return read_origin(outdated.present.manifest).generation if outdated.present else ""
+
+
 def rank_builders(surveys: Mapping[str, WorkshopSurvey]) -> list[str]:
     """The node with the most available memory comes first. A warm cache is worth half of that."""
     return sorted(surveys, key=lambda name: -surveys[name].memory_bytes * (2 if surveys[name].has_built else 1))
@@ -206,6 +214,6 @@ def _explain_failure(outcome: Outcome[Value]) -> str:
         case Trouble.ROOM:
             return "it would have filled the card. The build cache was emptied. See what uses the space: picluster doctor"
         case Trouble.PODMAN:
-            return str(error) or "a step failed. The last lines:"
+            return str(error) or "Podman failed. The last lines:"
         case Trouble.NODE:
             return str(error)

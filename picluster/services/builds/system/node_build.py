@@ -6,6 +6,7 @@ import base64
 import gzip
 import io
 import json
+import re
 import tempfile
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -23,6 +24,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Blob
 from picluster.services.build_source.source import EntryKind, Source
 from picluster.services.build_source.system.context import read_content
+from picluster.services.build_source.translation import Base, Translation, translate_dockerfile
 from picluster.services.builds.pins import Descriptor, Origin, format_manifest
 from picluster.services.builds.protocol import BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
 from picluster.services.builds.requests import SendBuildOrder
@@ -31,6 +33,7 @@ from picluster.services.system.image_archives import store_blob
 
 REPORT_S = 5.0
 EPOCH = "1970-01-01T00:00:00Z"
+STEP = re.compile(r"(?:\[(?P<stage>\d+)/\d+\] )?STEP (?P<step>\d+)/\d+: ")
 
 
 @frozen_dataclass
@@ -57,11 +60,13 @@ class BuildJob:
     """Those in this machine's cache, by the digests of their uncompressed content."""
     spare_bytes: int
     uses_cache: bool = True
+    generation: str = ""
+    """See `Origin`."""
 
     @property
     def origin(self) -> Origin:
         pins = {base.reference: base.release for base in self.bases if not Reference.read(base.reference).digest}
-        return Origin(self.source.digest, pins)
+        return Origin(self.source.digest, pins, self.generation)
 
 
 @frozen_dataclass
@@ -73,12 +78,9 @@ class BuiltImage:
     origin: Origin
 
 
-def list_podman_options(build: Build) -> list[str]:
-    """Return the options of `podman build` for the settings in the Compose file."""
+def _list_podman_options(build: Build, translation: Translation) -> list[str]:
     return [
-        *(f"--build-arg={name}={value}" for name, value in build.arguments),
-        *(f"--label={name}={value}" for name, value in build.labels),
-        *([f"--target={build.target}"] if build.target else []),
+        *(f"--build-arg={name}={value}" for name, value in translation.arguments.items()),
         *([f"--network={build.network}"] if build.network else []),
     ]
 
@@ -116,17 +118,22 @@ def survey_workshop(shell: Shell, image: str) -> WorkshopSurvey:
 def build_on_node(
     shell: Shell, job: BuildJob, survey: WorkshopSurvey, cache: Path, say: Callable[[str], None], show: Callable[[str], None]
 ) -> BuiltImage:
-    """`say` gets the build's output, and `show` the progress of transfers. Raises BuildError."""
+    """`say` gets the build's output, and `show` the progress of transfers. Raises BuildError or InventoryError."""
     source = job.source
-    bases = [_complete_history(base) for base in job.bases]
+    bases = [_prepare_base(base, job.generation) for base in job.bases]
     names = {base.reference: _name_base(base) for base in bases}
+    originals = {
+        base.reference: Base(names[base.reference], base.number, _read_configuration(base).get("config") or {})
+        for base in job.bases
+    }
+    translation = translate_dockerfile(source, job.platform, originals)
     missing_bases = [base for base in bases if base.number not in survey.stored]
     blobs = {part.digest: part for base in missing_bases for part in base.parts if part.digest not in survey.stored}
     files = [one for one in source.entries if one.kind is EntryKind.FILE and survey.files.get(one.path) != one.sha256]
     order = BuildOrder(
         image=source.build.image,
-        dockerfile=source.dockerfile.format_for_podman(job.platform, names),
-        options=[*list_podman_options(source.build), *([] if job.uses_cache else ["--no-cache"])],
+        dockerfile=translation.text,
+        options=[*_list_podman_options(source.build, translation), *([] if job.uses_cache else ["--no-cache"])],
         bases=[BaseImage(names[base.reference], base.number, base.manifest.decode()) for base in bases],
         entries=[ContextEntry(one.path, one.mode, one.sha256, one.link) for one in source.entries],
         secrets=[(name, len(content)) for name, content in job.secrets.items()],
@@ -146,20 +153,33 @@ def build_on_node(
 
     cache.mkdir(mode=0o700, parents=True, exist_ok=True)
     with tempfile.TemporaryFile(dir=cache) as scratch:
-        receiver = _ImageReceiver(scratch, cache, say, _Progress("received", show))
-        _send_order(shell, SendBuildOrder({"do": "build", **order._asdict()}, read_data()), "built", receiver.take)
-    return receiver.store_image(job)
+        output = _Output(translation, say)
+        receiver = _ImageReceiver(scratch, cache, output.add, _Progress("received", show))
+        try:
+            _send_order(shell, SendBuildOrder({"do": "build", **order._asdict()}, read_data()), "built", receiver.take)
+        except BuildError as error:
+            if error.trouble is not Trouble.PODMAN or str(error) or not output.line:
+                raise
+            raise BuildError(Trouble.PODMAN, f"the step at {source.dockerfile.name}:{output.line} failed:") from None
+    return receiver.store_image(job, translation.settings)
 
 
-def _complete_history(base: NodeImage) -> NodeImage:
-    """An image need not have a history, nor times in it. Without the first, Podman fails to build on it; without the
-    second, it finds no cached step."""
-    settings = json.loads(b"".join(base.parts[0].pieces()))
+def _read_configuration(image: NodeImage) -> dict[str, Any]:
+    return dict(json.loads(b"".join(image.parts[0].pieces())))
+
+
+def _prepare_base(base: NodeImage, generation: str) -> NodeImage:
+    """Return the image that Podman builds on, without what the translation sees to.
+
+    An image need not have a history, nor times in it. Without the first, Podman fails to build on it; without the second,
+    it finds no cached step. It tells bases apart only by their layers and history, so that gets an entry with the ID.
+    """
+    settings = _read_configuration(base)
+    settings["config"] = {**(settings.get("config") or {}), "Volumes": None, "OnBuild": None}
     history = settings.get("history") or []
     unlisted = len(settings["rootfs"]["diff_ids"] or ()) - sum(not entry.get("empty_layer") for entry in history)
-    if unlisted <= 0 and all(entry.get("created") for entry in history):
-        return base
     history = [{**entry, "created": entry.get("created") or EPOCH} for entry in history] + [{"created": EPOCH}] * unlisted
+    history.append({"created": EPOCH, "created_by": f"FROM {base.number} {generation}".strip(), "empty_layer": True})
     configuration = Blob(json.dumps({**settings, "history": history}).encode())
     manifest = json.loads(base.manifest)
     manifest["config"] |= {"digest": f"sha256:{configuration.digest}", "size": configuration.size}
@@ -171,6 +191,24 @@ def _name_base(base: NodeImage) -> str:
     """Podman would not find an image by the digest of an index that it has never seen."""
     reference = Reference.read(base.reference)
     return f"{reference.tagged_name}-{base.number[:12]}" if reference.digest else reference.tagged_name
+
+
+class _Output:
+    """Shows the steps of a build as their owner has written them."""
+
+    def __init__(self, translation: Translation, say: Callable[[str], None]) -> None:
+        self._origins = translation.origins
+        self._say = say
+        self.line = 0
+        """That of the running step in the Dockerfile."""
+
+    def add(self, text: str) -> None:
+        if match := STEP.match(text):
+            with suppress(IndexError):  # a step's own output may look the same
+                instruction = self._origins[int(match["stage"] or 1) - 1][int(match["step"]) - 1]
+                self.line = instruction.line
+                text = match[0] + instruction.format().partition("\n")[0]
+        self._say(text)
 
 
 class _Progress:
@@ -220,10 +258,17 @@ class _ImageReceiver:
         self._scratch.seek(0)
         self._scratch.truncate()
 
-    def store_image(self, job: BuildJob) -> BuiltImage:
+    def store_image(self, job: BuildJob, settings: Mapping[str, object]) -> BuiltImage:
+        """`settings` replace those that Podman has given it."""
+        whole = json.loads(self._configuration)
+        whole["config"] |= settings
+        if labels := dict(job.source.build.labels):
+            whole["config"]["Labels"] = (whole["config"].get("Labels") or {}) | labels
+        whole.pop("container_config", None)  # its environment has the arguments
+        content = json.dumps(whole).encode()
         descriptors = {**job.known_layers, **self._layers}
-        layers = [descriptors[digest] for digest in json.loads(self._configuration)["rootfs"]["diff_ids"] or ()]
-        configuration = store_blob(io.BytesIO(self._configuration), self._cache, "config.v1+json")
+        layers = [descriptors[digest] for digest in whole["rootfs"]["diff_ids"] or ()]
+        configuration = store_blob(io.BytesIO(content), self._cache, "config.v1+json")
         manifest = format_manifest(configuration, layers, job.origin, time.time())
         digest = str(store_blob(io.BytesIO(manifest), self._cache, "manifest.v1+json")["digest"])
-        return BuiltImage(digest, str(configuration["digest"]).removeprefix("sha256:"), self._configuration, job.origin)
+        return BuiltImage(digest, str(configuration["digest"]).removeprefix("sha256:"), content, job.origin)

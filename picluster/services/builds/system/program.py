@@ -184,7 +184,9 @@ def _write_inputs(folder: Path, order: BuildOrder, secrets: dict[str, bytes]) ->
     (folder / "Dockerfile").write_text(order.dockerfile, encoding="utf-8")
     # The controller has applied Docker's rules. Given no pattern, Podman 4.3 would read those of the context.
     (folder / "ignore").write_text("!*\n", encoding="ascii")
+    (folder / "empty").mkdir(exist_ok=True)
     options = [
+        f"--build-context=picluster-empty={folder}/empty",  # see `picluster.services.build_source.translation`
         f"--file={folder}/Dockerfile",
         f"--ignorefile={folder}/ignore",
         f"--iidfile={folder}/id",
