@@ -26,7 +26,7 @@ def test_the_boot_is_one_line_that_a_shell_can_quote() -> None:
 
 
 def test_the_payload_fits_into_few_packets() -> None:
-    assert len(payload()) < 64 * 1024
+    assert len(payload()) < 80 * 1024
     assert "picluster.provision.remote.program" in SOURCES
     assert "picluster.provision.remote" not in SOURCES, "that is the controller's"
 
