@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from picluster.core.node_stores import STORES, Fate
 from picluster.provision.remote.steps.restore import WHOLLY_OURS
 
 ROOT = Path(__file__).parents[1]
@@ -26,8 +27,8 @@ def page(name):
     return (ROOT / "docs" / name).read_text(encoding="utf-8")
 
 
-def paths_in(name):
-    return re.findall(r"`(/[^` ]*picluster[^` ]*)`", page(name))
+def paths_in(name, heading="#"):
+    return re.findall(r"`(/[^` ]*picluster[^` ]*)`", page(name).partition(heading)[2])
 
 
 @pytest.mark.parametrize("path", PATHS)
@@ -38,7 +39,8 @@ def test_every_file_of_picluster_on_a_node_is_listed(path):
 
 def test_every_folder_with_data_is_said_to_stay_unless_reset_deletes_it():
     folders = {path for path in PATHS if re.fullmatch(r"/var/\w+(/containers)?/picluster-[a-z]+", path)}
-    assert set(paths_in("guides/uninstall.md")) - {"/var/cache/picluster"} == folders - {*WHOLLY_OURS}
+    copies = {store.pattern for store in STORES if store.fate is Fate.COPY}
+    assert set(paths_in("guides/uninstall.md", "## What stays")) == folders - {*WHOLLY_OURS} - copies
 
 
 @pytest.mark.parametrize("file", sorted((ROOT / "inventory/services").glob("*.toml")), ids=lambda file: file.stem)

@@ -198,6 +198,8 @@ class Facts:
     sysctls: dict[str, str] = field(default_factory=dict)
     stamps: dict[str, str] = field(default_factory=dict)
     blobs: frozenset[str] = frozenset()
+    build_contexts: frozenset[str] = frozenset()
+    """The names of the folders with source in the build cache."""
     links: dict[str, str] = field(default_factory=dict)
     groups: dict[str, tuple[str, ...]] = field(default_factory=dict)
     missing_modules: tuple[str, ...] = ()
@@ -289,6 +291,7 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         sysctls=reader.read_texts_by_name("sysctls"),
         stamps=reader.read_texts_by_name("stamps"),
         blobs=frozenset(reader.read_texts("blobs")),
+        build_contexts=frozenset(reader.read_texts("build_contexts")),
         links=reader.read_texts_by_name("links"),
         groups={
             name: reader.require_texts(f"groups.{name}", names) for name, names in reader.read_mapping("groups").items()

@@ -230,6 +230,14 @@ class RemoveImages(Step):
 
 
 @dataclass(frozen=True)
+class DeleteStores(Step):
+    """Delete all that is in these stores of `picluster.core.node_stores`."""
+
+    do = "delete_stores"
+    patterns: tuple[str, ...]
+
+
+@dataclass(frozen=True)
 class DiscardDamage(Step):
     """Remove the images and records that the node has reported as damaged (`picluster.provision.remote.card.repair`)."""
 

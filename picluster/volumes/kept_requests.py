@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import field
 from typing import ClassVar, TypeVar
 
 from picluster.core.frozen import frozen_dataclass
@@ -11,6 +12,7 @@ from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import Service
+from picluster.core.node_stores import StoreEntry, identify_entry
 from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
 from picluster.provision.nodes.shell import Answer
 
@@ -196,6 +198,9 @@ class VolumeTraces:
     left: Mapping[str, Volume]
     mounts: Collection[str]
     filled_bytes: Mapping[str, int]
+    stores: Sequence[StoreEntry] = ()
+    users: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The services that used each volume in `left`, unless picluster 0.10.0 or earlier has removed it."""
 
 
 class GetVolumeTraces(RemoteRequest[VolumeTraces]):
@@ -210,7 +215,14 @@ class GetVolumeTraces(RemoteRequest[VolumeTraces]):
         recorded_names = [name for name, record in answer["records"].items() if isinstance(record, list)]
         former_volumes = {name: from_plain(Volume, volume) for name, volume in answer["left"].items()}
         return VolumeTraces(
-            answer["inventory"], answer["files"], recorded_names, former_volumes, answer["mounts"], answer["filled"]
+            answer["inventory"],
+            answer["files"],
+            recorded_names,
+            former_volumes,
+            answer["mounts"],
+            answer["filled"],
+            [identify_entry(path) for path in answer["stores"]],
+            {name: volume.get("containers", ()) for name, volume in answer["left"].items()},
         )
 
 
@@ -231,10 +243,11 @@ class MeasureOnDisk(RemoteRequest[int]):
 
 
 class DeleteVolume(RemoteRequest[None]):
-    """Delete a volume's files and its record for good, and also the plain `folder` if one is named."""
+    """Delete a volume's files and its record for good, the plain `folder` if one is named, and all of `containers`."""
 
     do = "delete_volume"
     who: str
     name: str
     disk: str
     folder: str
+    containers: Sequence[str] = ()

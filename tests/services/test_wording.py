@@ -9,12 +9,13 @@ from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.inventory import load
 from picluster.inventory.groups import ServiceGroup
 from picluster.services.card.system.direct_exec import find_start_failure, parse_exec_arguments
-from picluster.services.commands.kept_data import KIND_DESCRIPTIONS, describe_kept_data
+from picluster.services.commands.kept_data import describe_kept_data
 from picluster.services.logs.merging import MergedLog
 from picluster.services.logs.remote.reader import PRESENT, Query
 from picluster.services.rehearsals.results import CopyResult, judge_failure
 from picluster.services.updates.record import TrialResult, Verdict
 from picluster.services.updates.rollout import UpdateOutcome, describe_failure
+from picluster.volumes.kept_descriptions import KIND_DESCRIPTIONS
 from picluster.volumes.kept_requests import KeptPiece
 from tests.controller.edits.test_layers_follow import PHOTOS, WEB, judge
 from tests.controller.edits.test_renames import app

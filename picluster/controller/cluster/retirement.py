@@ -1,6 +1,6 @@
 """Stops all that a node runs for the cluster, now and after each boot, deletes its secrets, and has Slurm forget it.
 
-Data and backups stay.
+The copies of apps' source and variables go too (`picluster.core.node_stores`). Data and backups stay.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from picluster.agent.install.agent import CONFIGURATION, PART, UNIT
 from picluster.agent.install.companion import PLUGS
 from picluster.backup import places
 from picluster.backup.places import TIMER
-from picluster.core.model.containers import MOUNTS, is_within
+from picluster.core.model.containers import MOUNTS, is_within, service_of_unit
+from picluster.core.node_stores import STORES, Fate
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool
@@ -22,12 +23,11 @@ from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
-from picluster.provision.steps import ChangeUnit, Restore, Run
+from picluster.provision.steps import ChangeUnit, DeleteStores, RemoveImages, Restore, Run
 from picluster.provision.versions import STAMPS
 from picluster.runtime.rules.rule_file import RULES
 from picluster.services.firewall.install import REMOVE_RULES
 from picluster.services.install.service_resources import LIST, boot_drop_in_path, get_installed_entries
-from picluster.services.updates.node_paths import RECORDS
 from picluster.services.updates.record import offer_stamp_name
 from picluster.sites.haproxy import CERTIFICATES
 from picluster.volumes.install import replicator
@@ -39,10 +39,10 @@ OWN_SECRETS = (
 )
 """The encrypted archive beside a repository is not among them: with the recovery sheet, it opens those backups."""
 COPIES = (
-    *(f"{RECORDS}/*/*.json", f"{STAMPS}/{offer_stamp_name('*')}"),
+    f"{STAMPS}/{offer_stamp_name('*')}",
     *("/var/lib/picluster-certificates/*", f"{CERTIFICATES}/_public.*.pem", f"{CERTIFICATES}/.unfinished.key"),
 )
-"""The secrets that the node has written itself: the services' files in the records of updates, and public certificates."""
+"""The secrets that the node has written itself: the services' files in the offers of updates, and public certificates."""
 DELETE_COPIES = f"rm -rf {' '.join(COPIES)} && sync"
 READABLE_BY_ALL = 0o004
 SLURM_CONTROLLER = "slurmctld.service"
@@ -126,4 +126,13 @@ def plan_secret_deletion(ask: Callable[[FactsQuery], Facts], backup_password: st
     changes = [Change(PART, path, "is a secret", (Restore(path),)) for path in of_services]
     changes += [Change(PART, path, "is a secret", (Restore(path), Run("rm", "-f", path))) for path in own]
     copies = [Change(PART, "copies of secrets", "are no longer needed", (Run("sh", "-c", DELETE_COPIES),))] if listed else []
-    return [*copies, *changes], has_own_password
+    stores = DeleteStores(tuple(store.pattern for store in STORES if store.fate is Fate.COPY))
+    return [*copies, *changes, Change(PART, "the source of apps", "is no longer needed", (stores,))], has_own_password
+
+
+def remove_images(shell: Shell, node: str, who: str, pool: NodePool) -> None:
+    """Remove the images of a stopped node's containers. One that was built has the app's source."""
+    entries = get_installed_entries(ask_facts(shell, FactsQuery(stamps=(LIST,))))
+    containers = filter(None, (service_of_unit(entry.removeprefix("unit ")) for entry in sorted(entries)))
+    if changes := [Change(PART, name, "needs no image any more", (RemoveImages(name),)) for name in containers]:
+        apply_steps(shell, node, label_steps(changes), (), who, pool.prompts.emit)

@@ -15,7 +15,13 @@ from picluster.backup.places import PASSWORD
 from picluster.controller.cluster.commands.final_plan import apply_final_plan, fetch_set_up_nodes, find_applied_settings
 from picluster.controller.cluster.config_push import ConfigPusher
 from picluster.controller.cluster.membership import Membership
-from picluster.controller.cluster.retirement import SLURM_CONTROLLER, ForgetInSlurm, delete_secrets, stop_everything
+from picluster.controller.cluster.retirement import (
+    SLURM_CONTROLLER,
+    ForgetInSlurm,
+    delete_secrets,
+    remove_images,
+    stop_everything,
+)
 from picluster.controller.plan.commands.local_copy import guard_push
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
@@ -110,20 +116,28 @@ class MembershipEditor:
         pool = self.session.pool
         password_file = self.session.secrets.directory / "backup" / "password"
         password = read_document(password_file).text if password_file.exists() else ""
+        warnings = []
 
         def retire(target: Node, shell: Shell) -> bool:
             stop_everything(shell, target.name, tuple(read_unit_files()), identify_controller(), pool)
             has_lost_all = delete_secrets(shell, target.name, password, identify_controller(), pool)
             if clean:
                 undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
+            else:
+                try:
+                    remove_images(shell, target.name, identify_controller(), pool)
+                except ProvisionError as error:  # Podman may fail on the very card that has to be replaced
+                    warnings.append(f"! {node.name} keeps images, which may contain an app's source: {error}")
             return has_lost_all or clean
 
         outcome = pool.run_on_each([node], retire, STEPS_S, "uninstalling" if clean else "stopping")[node.name]
         if outcome.failure is not None:
             raise ProvisionError(f"{node.name}: {outcome.failure}\nIt is still in the inventory; run this again")
         if not outcome.value:
+            warnings.append(f"! {node.name} keeps {PASSWORD}, because {password_file} does not have that backup password")
+        for warning in warnings:
             self.session.watcher.clear_display()
-            show_message(f"! {node.name} keeps {PASSWORD}, because {password_file} does not have that backup password")
+            show_message(warning)
         self.members.count_as_silent(node.name)
 
     def forget_in_slurm(self, name: str) -> bool:

@@ -11,6 +11,9 @@ from __future__ import annotations
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import explain_majority_loss
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
+from picluster.controller.edits.holdings import collect_used_volumes
+from picluster.controller.emptying.commands.survey import fetch_holdings, survey_data_left_behind
+from picluster.controller.emptying.left_behind import is_replicated
 from picluster.controller.old_addresses.commands.handover import Handover
 from picluster.controller.plan.up import STEPS_S
 from picluster.core.console.command import Command
@@ -48,10 +51,14 @@ def run(options: ResetOptions) -> int:
         pool = session.pool
         if not options.force:
             require_majority_without(pool, inventory, node)
+        left_behind = describe_remaining_data(pool, inventory, node)
         session.watcher.clear_display()
+        for line in left_behind:
+            show_message(line)
         if floating := find_given_up_address(inventory, node.name):
             show_message(f"{node.name} first gets {floating.address} back. The apps will no longer respond at that address.")
-        is_agreed = confirm(f"Uninstall picluster from {node.name}?", yes=options.yes)
+        remark = " Its data stays on it." * bool(left_behind)
+        is_agreed = confirm(f"Uninstall picluster from {node.name}?{remark}", yes=options.yes)
         if not is_agreed or not confirm_own_machine(inventory, [node.name], options.own_machine, "reset"):
             show_message("nothing was done")
             return 0
@@ -69,6 +76,12 @@ def run(options: ResetOptions) -> int:
     exception = "" if has_own_address else " except for its address"
     print(f"{node.name} is back to its original state{exception} ({outcome.took_s:.1f} s)")
     return 0
+
+
+def describe_remaining_data(pool: NodePool, inventory: Inventory, node: Node) -> list[str]:
+    """No other node is asked, since one that was reset before would want a password."""
+    replicated = [volume.name for volume in collect_used_volumes(inventory).values() if is_replicated(volume)]
+    return survey_data_left_behind(pool, inventory, node.name, fetch_holdings(pool, [node]), moved=replicated)
 
 
 def _give_address_back(session: Session, floating: FloatingAddress, *, is_forced: bool) -> bool:

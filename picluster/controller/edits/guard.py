@@ -36,6 +36,7 @@ from picluster.controller.edits.requests import (
 )
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
+from picluster.controller.edits.volume_users import list_installed_users
 from picluster.controller.migrations import fit_to_installed
 from picluster.controller.protection.edit_costs import describe_edit_costs, find_backup_move
 from picluster.core.app_marks import AppPlace
@@ -201,7 +202,9 @@ class EditGuard:
         self._freed = self.notes.write_before_services() if self.notes else ()
         if verdict.removed or verdict.returned:
             volumes = {volume.name: volume for volume in verdict.removed}
-            self._run_step(sorted(situation.changeable), lambda _node: RememberVolumes(self.who, volumes, verdict.returned))
+            users = {name: [service.name for service in list_installed_users(situation, name)] for name in volumes}
+            step = RememberVolumes(self.who, volumes, verdict.returned, users)
+            self._run_step(sorted(situation.changeable), lambda _node: step)
         if old_names := {rename.new: rename.old for rename in verdict.renames}:
             self._run_step(sorted(situation.changeable), lambda _node: NoteRenames(self.who, old_names))
         self._stopped = tuple(

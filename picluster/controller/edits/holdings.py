@@ -16,6 +16,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import Service
+from picluster.core.node_stores import StoreEntry, identify_entry
 from picluster.core.private_values import Values, parse_values
 from picluster.inventory.stored import read_installed
 from picluster.volumes.install.volume_space import COPIES
@@ -125,6 +126,8 @@ class Holdings:
     """The copied volumes of which it is unknown what data the node has, after a read error."""
     values: Mapping[str, tuple[float, str]] = field(default_factory=dict, repr=False)
     """The time and the text of each container's file of private values."""
+    stores: tuple[StoreEntry, ...] = ()
+    """All that apps have written on the node, except for volumes without replicas."""
 
     def list_storage_kinds(self, name: str) -> tuple[str, ...]:
         """Return the kinds ("btrfs", "drbd") in which the node's card has a file of the named volume."""
@@ -170,6 +173,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         tuple(answer.get("unmeasured", ())),
         tuple(answer.get("unreadable", ())),
         answer.get("values", {}),
+        tuple(map(identify_entry, answer.get("stores", ()))),
     )
 
 

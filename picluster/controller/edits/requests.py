@@ -82,6 +82,8 @@ class RememberVolumes(EditStep):
     step = "remember"
     volumes: Mapping[str, Volume]
     forget: Sequence[str]
+    containers: Mapping[str, Sequence[str]]
+    """The services that used each volume. What else they have on a node is deleted with it."""
 
 
 class NoteNewVolumes(EditStep):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator, Mapping
 
 from picluster.controller.edits.findings import (
@@ -17,6 +18,7 @@ from picluster.controller.edits.holdings import (
     DataLocation,
     DataMigration,
     EditSituation,
+    Holdings,
     collect_used_volumes,
     runners,
     storage_kind_of,
@@ -37,10 +39,12 @@ from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
+from picluster.core.node_stores import SET_ASIDE_IN_REPLICA
 from picluster.provision.plan import EMPTY_VOLUME_NOTICE, Refusal
 from picluster.services.layers.places import LAYER_VOLUMES
 from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.rules.kept_names import classify_only_copy
 
 START_EMPTY_ADVICE = "To discard that data, remove the service, run picluster up, and add it again with another volume name"
 
@@ -318,6 +322,11 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
             f"{join_unique_names(dropped)} will no longer receive copies of {name}. "
             f"The last one stays in {_describe_data_location(home, dropped)}"
         )
+        for node in (node for node in dropped if node in situation.seen and _has_set_aside(situation.seen[node], name)):
+            yield Notice(
+                f"{node} has set-aside data of {name} that exists nowhere else, and stays in that copy. "
+                "To restore or delete it, do so before this edit: picluster services kept"
+            )
     for node in (node for node in old.nodes if node in volume.nodes and old.disk_on(node) != volume.disk_on(node)):
         if _is_on_disk(situation, home, node):
             yield RequiredNodes(name, f"the new disk of {name}", (node, *home.nodes))
@@ -325,6 +334,11 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
         elif volume.disk_on(node):
             move = "" if volume.mirrored else f" until you run this on that node: sudo picluster volumes move {name}"
             yield Notice(f"{name} stays on the card of {node}{move}")
+
+
+def _has_set_aside(holdings: Holdings, volume: str) -> bool:
+    entries = (entry for entry in holdings.stores if (entry.store, entry.volume) == (SET_ASIDE_IN_REPLICA, volume))
+    return any(classify_only_copy(posixpath.basename(entry.path)) for entry in entries)
 
 
 def _refuse_leaving_data_behind(

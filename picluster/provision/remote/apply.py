@@ -21,6 +21,7 @@ from picluster.provision.remote.steps.environment import make_environment
 from picluster.provision.remote.steps.files import ensure_directory, ensure_link, remove_path, write_step_file
 from picluster.provision.remote.steps.images import delete_image_blobs, load_image, remove_images
 from picluster.provision.remote.steps.restore import restore_step_path
+from picluster.provision.remote.steps.stores import delete_stores
 from picluster.provision.remote.steps.system import change_host_name, change_sysctl, run_step_command, write_stamp
 from picluster.provision.remote.steps.units import change_unit, refresh_unit, reload_systemd_if_needed
 
@@ -38,6 +39,7 @@ STEP_FUNCTIONS: dict[str, Callable[[StepContext, dict[str, Any]], bool]] = {
     "environment": make_environment,
     "image": load_image,
     "remove_images": remove_images,
+    "delete_stores": delete_stores,
     "discard_damage": discard_damage,
     "format_disk": format_disk,
     "run": run_step_command,

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
+from picluster.core.node_stores import Fate
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.edits.folders import forget_folder
 from picluster.provision.remote.edits.places import (
@@ -29,6 +30,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
+from picluster.provision.remote.steps.stores import delete_owned
 
 DETACH_S = 10.0
 """The kernel detaches a loop device when the last program has closed it, such as udev."""
@@ -37,7 +39,7 @@ MEASURE_S = 120.0
 
 def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
     """Handle the request `delete_volume`: delete a volume from this node, or with `only_measure` report its size. `disk` is
-    a serial number, and `folder` a plain directory that goes with the volume."""
+    a serial number, and `folder` a plain directory that goes with the volume, like all that its `containers` have."""
     name = request["name"]
     disk = request["disk"]
     try:
@@ -45,6 +47,8 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
             channel.send("measured", bytes=measure_volume(node, name, disk))
             return
         with lock_node(node, request):
+            for container in request["containers"]:
+                delete_owned(node, (Fate.DATA, Fate.LOG), "container", container)
             delete_volume_data(node, name, disk, request["folder"])
     except OSError as error:
         raise Failure(f"{error.filename}: {error.strerror}") from error
@@ -72,6 +76,7 @@ def delete_volume_data(node: Node, name: str, serial: str = "", folder: str = ""
             file.rmdir()
         elif file.suffix in (".first", ".accepted", ".spool"):
             file.unlink()
+    delete_owned(node, [Fate.DATA], "volume", name)
     if folder and str(node.locate(folder)) not in classify_mounts(node):
         node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(node.locate(folder)))
     if name in read_json_note(node, RECORDS):

@@ -15,9 +15,11 @@ import stat
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.node_stores import BUILD_CONTEXTS
 from picluster.provision.remote.agent_status import ask_status
 from picluster.provision.remote.blobs import has_blob
 from picluster.provision.remote.card.damage import is_environment_whole, read_damage
@@ -75,12 +77,19 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
             *(digest for digest in question.get("blobs", ()) if has_blob(node.state_path("blobs"), digest)),
             *list_stored_layers(node),
         ],
+        "build_contexts": _list_build_contexts(node),
         "links": _collect_requested(question, "links", lambda path: _read_link(node.locate(path))),
         "groups": _collect_requested(question, "groups", node.groups_of),
         "missing_modules": [name for name in question.get("modules", ()) if lacks_module(node, name)],
         "disks": inspect_disks(node, question["disks"]) if question.get("disks") else [],
         "listeners": list_listeners(node, question["ports"]) if question.get("ports") else [],
     }
+
+
+def _list_build_contexts(node: Node) -> list[str]:
+    with suppress(OSError):
+        return [folder.name for folder in node.locate(BUILD_CONTEXTS).iterdir()]
+    return []
 
 
 def _list_damaged_paths(node: Node, environments: Iterable[str], *, has_agent: bool) -> list[str]:

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Any
 
+from picluster.core.node_stores import STORES, Fate
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
@@ -27,6 +28,7 @@ from picluster.provision.remote.steps.environment import locate_build_directory
 from picluster.provision.remote.steps.images import remove_image
 from picluster.provision.remote.steps.kernel import read_sysctl, write_sysctl
 from picluster.provision.remote.steps.restore import restore_path
+from picluster.provision.remote.steps.stores import delete_stores
 from picluster.provision.remote.steps.units import reload_units, restore_unit
 
 AGENT = "picluster.service"
@@ -72,6 +74,8 @@ def _plan_undo(context: StepContext) -> list[tuple[str, Callable[[], bool]]]:
         )
     )
     steps = [_plan_entry_undo(context, entry) for entry in services]
+    patterns = [store.pattern for store in STORES if store.fate in (Fate.COPY, Fate.LOG)]
+    steps.append(("the source, variables and logs of apps", lambda: delete_stores(context, {"patterns": patterns})))
     for kind, group in groupby(other_entries, lambda entry: str(entry["kind"])):
         if kind == "package":
             steps.append(_plan_package_removal(context, list(group)))

@@ -12,12 +12,19 @@ with a `kind`:
 from __future__ import annotations
 
 import enum
+import hashlib
 from typing import NamedTuple
 
-WORKSHOP = "/var/lib/containers/picluster-build"
-"""The build cache: a Podman store of its own, so that a build holds no lock that the start of an app needs."""
+from picluster.core.node_stores import BUILD_CACHE
+
+WORKSHOP = BUILD_CACHE
 MEMORY_RESERVE_BYTES = 100_000_000
 """A build is ended when the node has less memory available."""
+
+
+def name_context(image: str) -> str:
+    """Return the name of the folder with the node's copy of this image's source."""
+    return hashlib.sha256(image.encode()).hexdigest()[:16]
 
 
 class Trouble(enum.Enum):

@@ -15,10 +15,8 @@ from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag, option
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Node
-from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import Service
-from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.layout import format_table
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.provision.commands.chosen_nodes import open_inventory
@@ -34,6 +32,7 @@ from picluster.services.commands.service_options import OptionalServiceArgument
 from picluster.services.commands.start_stop import require_services
 from picluster.volumes.commands.newest_backup import describe_newest_backup
 from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.kept_descriptions import describe_piece
 from picluster.volumes.kept_requests import (
     DeleteKeptData,
     DeleteReplacedByRestore,
@@ -45,26 +44,8 @@ from picluster.volumes.kept_requests import (
     map_layer_destinations,
 )
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
-from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
 
 ANSWER_S = 600.0
-KIND_DESCRIPTIONS = {
-    "before-update": "from before an update",
-    "failed-update": "written by a failed update",
-    "rolled-back": "from before a rollback",
-    "not-copied": "never copied to the other Pis",
-    "before-edit": "from before an edit",
-    "in-the-way": "data displaced by an edit",
-    "replaced": "replaced by other data",
-    "removed": "from a removed volume",
-    "outside-volumes": "from outside a container's mounts",
-    "before-restore": "from before a restore",
-}
-NAME_DESCRIPTIONS = {
-    WITHIN_KEEP: "the last seconds before a failover (kept for a week)",
-    DAMAGED: "a damaged replica",
-}
-"""The data of the kind `not-copied` that `ps` does not show."""
 OWN_KEYS = ("writer", "is_whole")
 LATER_VERSION_KINDS = ("failed-update", "rolled-back")
 """The kinds of kept data that were written by a version which has been taken back."""
@@ -140,7 +121,7 @@ def _name_closed_volumes(session: Session, services: Sequence[Service]) -> None:
 
 def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now_s: float) -> Iterator[str]:
     """Yield the listing of the data that was set aside: two lines for each piece, the warnings, and a closing hint."""
-    rows = format_table((piece.id, piece.volume, _describe_piece(piece, now_s)) for piece in pieces)
+    rows = format_table((piece.id, piece.volume, describe_piece(piece, now_s)) for piece in pieces)
     for row, piece in zip(rows, pieces, strict=True):
         yield row
         yield f"          {piece.place} on {piece.node}"
@@ -149,16 +130,6 @@ def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now
         yield "To restore one: picluster services kept --restore ID. To delete one: --delete ID"
     elif not warnings:
         yield "no data is set aside on the Pis"
-
-
-def _describe_piece(piece: KeptPiece, now_s: float) -> str:
-    """Return a phrase that says why this data was set aside, how long ago, and how large it is."""
-    amount = "of unknown size" if piece.bytes is None else format_size(piece.bytes)
-    name = posixpath.basename(piece.place)
-    descriptions = (text for prefix, text in NAME_DESCRIPTIONS.items() if name.startswith(prefix))
-    description = next(descriptions, "") if piece.kind == "not-copied" else ""
-    age = format_duration(max(0.0, now_s - piece.time_s))
-    return f"{description or KIND_DESCRIPTIONS[piece.kind]}, {age} ago, {amount}"
 
 
 def _fetch_kept_data(session: Session) -> tuple[list[KeptPiece], list[str]]:
@@ -198,7 +169,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     """
     warning = " Without it, the update cannot be rolled back on that node." * (piece.kind == "before-update")
     question = (
-        f"Permanently delete this data of {piece.volume} on {piece.node}: {_describe_piece(piece, time.time())}?{warning}"
+        f"Permanently delete this data of {piece.volume} on {piece.node}: {describe_piece(piece, time.time())}?{warning}"
     )
     if not ask_owner(f"{describe_newest_backup(session.pool, session.inventory, piece.volume)} {question}"):
         return 0
@@ -253,7 +224,7 @@ def _restore_piece(
             f"this data was written by a later version of {name}. Install that version first, or add --any-version"
         )
     paths = " and ".join(volume.path + folder for folder in piece.folders)
-    description = _describe_piece(piece, time.time())
+    description = describe_piece(piece, time.time())
     effect = f"{name} will be stopped temporarily; its current data is kept."
     question = f"Replace {paths} on {piece.node} with this data: {description}? {effect}"
     if not ask_owner(question):
@@ -288,10 +259,10 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
     if not folders or "/" in folders:
         problem = f"it has no files in {directory} that belong in a folder of the volume {volume.name}"
         raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
-    subject = f"Copy the files in {directory} into {service.name}: {_describe_piece(piece, time.time())}?"
+    subject = f"Copy the files in {directory} into {service.name}: {describe_piece(piece, time.time())}?"
     risk = " This also overwrites files from its image; to restore one directory, add --into /PATH." * (directory == "/")
     if is_whole:
-        subject, risk = f"Give {service.name} this layer again: {_describe_piece(piece, time.time())}?", ""
+        subject, risk = f"Give {service.name} this layer again: {describe_piece(piece, time.time())}?", ""
     if not ask_owner(f"{subject}{risk} {service.app_name} will be stopped temporarily; its current data is kept."):
         return 0
     request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)

@@ -1,4 +1,4 @@
-"""`picluster services remove --delete-data`: lists and deletes the data of volumes that have left the inventory."""
+"""`picluster services remove --delete-data`: lists and deletes the data of volumes and containers that were removed."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
+from picluster.core.node_stores import REPLICAS, Fate
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory import load
+from picluster.inventory.stored import read_installed
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
+from picluster.services.commands.container_images import delete_unused_builds
 from picluster.volumes.commands.newest_backup import describe_newest_backup
 from picluster.volumes.kept_requests import DeleteVolume, GetVolumeTraces, MeasureOnDisk, VolumeTraces
 
@@ -51,8 +54,9 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
             for volume in chosen
         }
         for volume in chosen:
-            usage_text = ", ".join((*describe_card_usage(volume, traces_by_node), *disk_usage[volume])) or "no data"
-            show_lines(f"{volume.name}  {usage_text}")
+            others = list(describe_other_data(volume.name, inventory, traces_by_node, Fate.DATA))
+            usage_text = ", ".join((*describe_card_usage(volume, traces_by_node), *disk_usage[volume]))
+            show_lines(f"{volume.name}  {usage_text or ('no volume' if others else 'no data')}", *others)
         if name is None:
             show_lines(
                 "To delete one: picluster services remove NAME --delete-data" if leftovers else "no data is left over"
@@ -68,28 +72,56 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
         if dry_run or not confirm(f"{backup} Permanently delete the data of {name}?", yes=yes):
             show_message("nothing was done")
             return 0
+        containers = list_removed_containers(name, inventory, traces_by_node)
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts
-            request = DeleteVolume(
-                identify_controller(), volume.name, volume.disk_on(node.name), folder if node.name in volume.nodes else ""
-            )
+            own_folder = folder if node.name in volume.nodes else ""
+            request = DeleteVolume(identify_controller(), name, volume.disk_on(node.name), own_folder, containers)
             outcome = send_quietly(session.pool, [node], request, ANSWER_S)[node.name]
             if not outcome.ok:
                 raise PiclusterError(f"{node.name}: {outcome.failure}\nThe deletion is not complete. Run this again")
+        delete_unused_builds(path, inventory)
     show_lines(f"✓ the data of {name} was deleted")
+    if kept := list(describe_other_data(name, inventory, traces_by_node, Fate.KEPT)):
+        show_lines("This stays until you delete it with picluster services kept:", *kept)
     return 0
 
 
 def find_leftover_volumes(inventory: Inventory, traces_by_node: TracesByNode) -> dict[str, Volume]:
     """Return, by name, the volumes of which nodes have traces, though the inventory no longer has them.
 
-    After an interrupted deletion, or a removal by an earlier release, only files or records tell of a volume.
+    After an interrupted deletion, or a removal by an earlier release, only files or records tell of a volume. A removed
+    container with files that belong to no such volume counts as one.
     """
     volumes: dict[str, Volume] = {}
+    claimed = {name for traces in traces_by_node.values() for users in traces.users.values() for name in users}
+    claimed |= _list_service_names(inventory, traces_by_node)
     for traces in traces_by_node.values():
-        for name in (*traces.recorded, *(file.partition(".")[0] for file in traces.files_mb)):
+        entries = [entry for entry in traces.stores if entry.store.fate is Fate.DATA and entry.container not in claimed]
+        owners = (entry.container or entry.volume for entry in entries)
+        for name in (*traces.recorded, *(file.partition(".")[0] for file in traces.files_mb), *owners):
             volumes.setdefault(name, Volume(name, f"/srv/{name}", (), copy_s=1))
         volumes |= traces.left
     return {name: volume for name, volume in sorted(volumes.items()) if name not in _list_volume_names(inventory)}
+
+
+def list_removed_containers(name: str, inventory: Inventory, traces_by_node: TracesByNode) -> list[str]:
+    """Return the containers whose files go with this volume: those that have used it, and one of its name.
+
+    Those that still exist are left out, and so are those whose files go with another volume that is left over.
+    """
+    users = [pair for traces in traces_by_node.values() for pair in traces.users.items()]
+    own = {name, *(container for volume, containers in users if volume == name for container in containers)}
+    shared = {container for volume, containers in users if volume != name for container in containers}
+    return sorted(own - shared - _list_service_names(inventory, traces_by_node))
+
+
+def describe_other_data(name: str, inventory: Inventory, traces_by_node: TracesByNode, fate: Fate) -> Iterator[str]:
+    """Yield a line for each thing with this fate that the volume or its containers have, besides its replicas."""
+    containers = list_removed_containers(name, inventory, traces_by_node)
+    for node, traces in traces_by_node.items():
+        for entry in (entry for entry in traces.stores if entry.volume == name or entry.container in containers):
+            if entry.store.fate is fate and entry.store not in REPLICAS:
+                yield f"  {entry.describe()} on {node}"
 
 
 def describe_card_usage(volume: Volume, traces_by_node: TracesByNode) -> Iterator[str]:
@@ -164,6 +196,12 @@ def _fetch_volume_traces(pool: NodePool, inventory: Inventory, paths: list[str])
     if failures := [f"{node}: {outcome.failure}" for node, outcome in outcomes.items() if not outcome.value]:
         raise ProvisionError(f"all nodes must respond, so nothing was done. {'; '.join(failures)}")
     return {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
+
+
+def _list_service_names(inventory: Inventory, traces_by_node: TracesByNode) -> set[str]:
+    """Those that a node still runs count too."""
+    installed = (read_installed(text) for text in {traces.inventory for traces in traces_by_node.values()})
+    return {service.name for one in (inventory, *installed) if one for service in one.services}
 
 
 def _list_volume_names(inventory: Inventory) -> set[str]:

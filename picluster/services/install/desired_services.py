@@ -22,6 +22,7 @@ from picluster.provision.plan import RESTART_NOTICE, Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
 from picluster.provision.versions import stamp_name
+from picluster.services.builds.install import BuildCache
 from picluster.services.card.install import DamagedCard, list_verification
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import plan_container_mounts
@@ -192,6 +193,8 @@ def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
     services = NodeServices(context)
     expected = (entry for service in services.expected for entry in _list_expected_entries(services, service))
     yield Leftovers(PART, frozenset(expected))
+    if context.facts.build_contexts:
+        yield BuildCache(PART, tuple(service.container.image for service in services.all if service.container))
     yield from _list_group_versions(services)
     for service in sort_by_start_order(services.runnable):
         service_files = services.list_files(service)

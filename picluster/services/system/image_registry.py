@@ -14,7 +14,7 @@ import json
 import os
 import re
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -27,6 +27,7 @@ from picluster.cards.system.downloads import MOST_REDIRECTIONS, NoTlsError, Refu
 from picluster.cards.system.image_cache import ImageCache, cache_directory
 from picluster.errors import ImageError
 from picluster.provision.steps import StoredBlob
+from picluster.services.builds.pins import UNKNOWN_SOURCE, read_origin
 from picluster.services.containers.image import INDEX_TYPES, MANIFEST_TYPES, Layer, Reference, choose_manifest, read_layers
 from picluster.services.system.registry_logins import Login, Logins
 
@@ -212,13 +213,23 @@ class ImageRegistry:
                 else:
                     path.unlink(missing_ok=True)
 
-    def _list_pinned_files(self) -> Iterator[str]:
+    def delete_built_images(self, list_wanted: Callable[[Path], Iterable[str]]) -> None:
+        """Delete the images that were built from source, except for the parts of those that an inventory pins, or whose
+        digests `list_wanted` returns for it. Raises OSError."""
+        spared = set(self._list_pinned_files(list_wanted))
+        for path in list(self._cache.directory.glob("[0-9a-f]" * 64)):
+            if path.name not in spared and _is_built_manifest(path):
+                for part in reversed([part for part in self._list_parts(path.name) if part not in spared]):
+                    self._cache.path(part).unlink(missing_ok=True)
+
+    def _list_pinned_files(self, list_more: Callable[[Path], Iterable[str]] = lambda _inventory: ()) -> Iterator[str]:
         for file in self._cache.directory.glob(f"*{PINS}"):
             with suppress(ValueError):  # a power cut has emptied it, and the next run writes it again
                 inventory, digests = json.loads(file.read_bytes())
                 if Path(inventory).exists():
                     yield file.name
-                    yield from (part for digest in digests for part in self._list_parts(digest.removeprefix("sha256:")))
+                    for digest in (*digests, *list_more(Path(inventory))):
+                        yield from self._list_parts(digest.removeprefix("sha256:"))
 
     def _list_parts(self, digest: str) -> Iterator[str]:
         """Yield the digest, and those of all that a cached index or manifest leads to."""
@@ -344,6 +355,12 @@ def _explain_absence(explanation: str) -> Iterator[None]:
         if refused.status != 404:
             raise
         raise RefusedError(explanation, refused.status, refused.challenge) from None
+
+
+def _is_built_manifest(path: Path) -> bool:
+    with suppress(FileNotFoundError, ValueError, AttributeError):  # it is a layer, or has gone with another image
+        return path.stat().st_size < LONGEST_DOCUMENT and read_origin(path.read_bytes()).source != UNKNOWN_SOURCE
+    return False
 
 
 def _describe_missing_image(reference: Reference, which: str) -> str:

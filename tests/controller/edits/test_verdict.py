@@ -386,3 +386,11 @@ def test_a_name_that_a_directory_had_before_does_not_bring_old_data_back(house_w
     applied(house, volume="files")
     applied(house, path="/srv/two")
     applied(house, volume="data", path="/srv/three")
+
+
+@pytest.mark.parametrize(("name", "is_named"), [("update-1", True), ("2027-01-09-120000", True), ("before-1", False)])
+def test_a_pi_that_leaves_a_volume_is_said_to_have_its_only_copies(house_with, name, is_named):
+    house = house_with()
+    (folder := house.pis["pi2"].at(f"{PLACE}/data/kept/{name}")).mkdir(parents=True)
+    (folder / "records").write_text("confirmed")
+    assert ("pi2 has set-aside data of data" in applied(house, nodes=("pi1", "pi3"))) == is_named

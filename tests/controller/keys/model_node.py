@@ -7,11 +7,13 @@ until it is restarted or reloaded. Volumes, packet rules and what the daemons do
 import hashlib
 import re
 from dataclasses import replace
+from fnmatch import fnmatch
 from functools import lru_cache
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.model.containers import service_of_unit
 from picluster.core.model.services import RunMode
+from picluster.core.node_stores import OWNER
 from picluster.inventory.stored import load_installed
 from picluster.provision import steps
 from picluster.provision.facts import AgentFact, DiskFact, FileFact, UnitFact
@@ -215,6 +217,11 @@ class ModelNode:
                 self.link_image(step.service, step.number)
             case steps.RemoveImages(service):
                 self.link_image(service, None)
+            case steps.DeleteStores(patterns):
+                stores = [OWNER.sub("*", pattern) + end for pattern in patterns for end in ("", "/*")]
+                for known in (self.files, self.links):
+                    for path in [path for path in known if any(fnmatch(path, store) for store in stores)]:
+                        del known[path]
             case steps.FormatDisk(serial):
                 self._require_program("btrfs-progs")
                 self.formatted.add(serial)

@@ -16,7 +16,7 @@ from picluster.controller.cluster.commands.node_set_up import (
 )
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.emptying.commands.procedure import Emptying
-from picluster.controller.emptying.commands.survey import survey_cluster
+from picluster.controller.emptying.commands.survey import survey_cluster, survey_data_left_behind
 from picluster.controller.emptying.edits import read_notes
 from picluster.controller.emptying.plan import plan_emptying, predict_replicas
 from picluster.controller.plan.commands.up_settings import UpSettings
@@ -61,7 +61,9 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
             members.finish_interrupted_step()
         node = members.require_node(name)
         emptying = show_plan(editor, options)
-        is_agreed = confirm(f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}?", yes=options.yes)
+        loss = " without moving that data" * show_data_left_behind(editor, emptying)
+        question = f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}{loss}?"
+        is_agreed = confirm(question, yes=options.yes)
         if not is_agreed or (
             reset and not confirm_own_machine(editor.session.inventory, [name], options.own_machine, "clean")
         ):
@@ -124,6 +126,17 @@ def show_plan(editor: MembershipEditor, options: RemoveOptions) -> Emptying:
     lines = [*plan.lines, *([backups.describe()] if backups else [])]
     show_lines(*([f"Before {name} leaves:"] if lines else []), *(f"  {line}" for line in lines), *describe_costs(costs))
     return emptying
+
+
+def show_data_left_behind(editor: MembershipEditor, emptying: Emptying) -> bool:
+    """Print the data that no other Pi gets, and tell whether there is any."""
+    situation = emptying.situation
+    pool = editor.session.pool
+    lines = survey_data_left_behind(pool, situation.running, situation.node, situation.holdings, moved=emptying.plan.volumes)
+    editor.session.watcher.clear_display()
+    if lines:
+        show_lines(*lines)
+    return bool(lines)
 
 
 def offer_key_rotation(path: Path, options: RemoveOptions, *, may_ask: bool) -> bool:

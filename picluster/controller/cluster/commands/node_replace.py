@@ -23,6 +23,9 @@ from picluster.controller.cluster.membership import InventoryEdition
 from picluster.controller.commands.cluster_setup import open_probing_pool
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.commands.set_up_options import parse_wait
+from picluster.controller.edits.holdings import collect_used_volumes
+from picluster.controller.emptying.commands.survey import fetch_holdings, survey_data_left_behind
+from picluster.controller.emptying.left_behind import is_replicated
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.wait_for_nodes import NodeArrivals, mark_all_as_missing
 from picluster.controller.protection.commands.backup_move import move_backups, plan_backup_move
@@ -36,6 +39,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document, read_for_nodes, read_inventory
 from picluster.provision.commands.ssh_session import Session, lock_cluster
+from picluster.provision.nodes.pool import NodePool
 from picluster.volumes.commands.newest_backup import describe_newest_backup
 
 FIRST_BOOT_S = 1_800.0
@@ -84,13 +88,16 @@ def retire_board(path: Path, options: ReplaceOptions) -> int | None:
         node = editor.members.require_node(name)
         inventory = editor.members.installed.merge_into(*read_for_nodes(path))[0]
         move = plan_backup_rescue(editor.session, inventory, name)
+        left_behind = describe_other_losses(editor.session.pool, inventory, name)
         lines = [
             *describe_node_replacement(inventory, name, partial(describe_newest_backup, editor.session.pool, inventory)),
             *describe_protection(inventory, name, list_dead_nodes(editor.session, inventory), move),
+            *left_behind,
         ]
         editor.session.watcher.clear_display()
         show_lines(*lines)
-        if not confirm(f"Replace {name}? The current node with this name will be stopped.", yes=options.yes):
+        loss = " without moving that data" * bool(left_behind)
+        if not confirm(f"Replace {name}{loss}? The current node with this name will be stopped.", yes=options.yes):
             show_message(NOTHING_DONE)
             return None
         if not options.force:
@@ -107,6 +114,12 @@ def retire_board(path: Path, options: ReplaceOptions) -> int | None:
     show_message(f"a new board can now join as {name}; do not boot the old board from its old card again")
     show_message(f"  its new host key, for the card: {key_path}")
     return 1 if missed else 0
+
+
+def describe_other_losses(pool: NodePool, inventory: Inventory, name: str) -> list[str]:
+    """`describe_node_replacement` tells what becomes of the volumes without replicas."""
+    unreplicated = [volume.name for volume in collect_used_volumes(inventory).values() if not is_replicated(volume)]
+    return survey_data_left_behind(pool, inventory, name, fetch_holdings(pool, inventory.nodes), named=unreplicated)
 
 
 def plan_backup_rescue(session: Session, inventory: Inventory, name: str) -> BackupMove | None:

@@ -2,27 +2,58 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.controller.cluster.membership import Membership
 from picluster.controller.edits.guard import ANSWER_S
+from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.emptying.left_behind import Departure, describe_data_left_behind
 from picluster.controller.emptying.plan import Situation, list_data_paths, list_groups
+from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError
 from picluster.inventory.files import read_for_nodes
-from picluster.provision.commands.ssh_session import Session
+from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts
+from picluster.provision.nodes.pool import NodePool
+from picluster.volumes.kept_requests import ListKeptData
+
+LISTING_S = 600.0
+
+
+def fetch_holdings(pool: NodePool, nodes: Iterable[Node], paths: Sequence[str] = ()) -> dict[str, Holdings]:
+    """Return the answers of the nodes that give one."""
+    outcomes = send_quietly(pool, nodes, GetHoldings(paths), ANSWER_S)
+    return {name: outcome.value for name, outcome in outcomes.items() if outcome.value}
+
+
+def survey_data_left_behind(
+    pool: NodePool,
+    inventory: Inventory,
+    node: str,
+    holdings: Mapping[str, Holdings],
+    *,
+    moved: Collection[str] = (),
+    named: Collection[str] = (),
+) -> list[str]:
+    """Ask the node what it has set aside, and return the lines of `describe_data_left_behind`."""
+    asked_nodes = [one for one in inventory.nodes if one.name == node and node in holdings]
+    listings = send_quietly(pool, asked_nodes, ListKeptData(identify_controller(), inventory, node), LISTING_S)
+    kept = listings[node].value if listings else None
+    return describe_data_left_behind(Departure(node, inventory, holdings, kept, moved, named), time.time())
 
 
 def survey_cluster(session: Session, members: Membership, node: str, *, is_gone: bool) -> Situation:
     edition = members.edition
     groups = list_groups(edition.inventory, edition.text, node)
     paths = [path for group in groups for volume in group.volumes for path in list_data_paths(volume)]
-    outcomes = send_quietly(session.pool, edition.inventory.nodes, GetHoldings(paths), ANSWER_S)
-    holdings = {name: outcome.value for name, outcome in outcomes.items() if outcome.value and outcome.value.inventory}
+    answers = fetch_holdings(session.pool, edition.inventory.nodes, paths)
+    holdings = {name: answer for name, answer in answers.items() if answer.inventory}
     devices = tuple(device for group in groups for service in group.services for device in service.devices)
     asked_nodes = [one for one in edition.inventory.nodes if one.name in holdings and devices]
     facts = send_quietly(session.pool, asked_nodes, GetFacts(FactsQuery(devices=devices)), FACTS_TIMEOUT_S)

@@ -159,7 +159,9 @@ def record_removed_volumes(node: Node, request: Request) -> None:
     removed_volumes = {
         name: volume for name, volume in read_json_note(node, REMOVED_VOLUMES_FILE).items() if name not in request["forget"]
     }
-    write_json_note(node, REMOVED_VOLUMES_FILE, {**removed_volumes, **request["volumes"]})
+    for name, volume in request["volumes"].items():
+        removed_volumes[name] = {**volume, "containers": request["containers"][name]}
+    write_json_note(node, REMOVED_VOLUMES_FILE, removed_volumes)
 
 
 def record_new_volumes(node: Node, request: Request) -> None:

@@ -10,9 +10,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.node_stores import STORES, Fate
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.edits import earlier_images, folders
 from picluster.provision.remote.edits.copies import find_newest_data, read_attribute
+from picluster.provision.remote.edits.layer_usage import list_files
 from picluster.provision.remote.edits.places import (
     APPLIED_SETTINGS_FILE,
     INVENTORY,
@@ -32,6 +34,7 @@ from picluster.provision.remote.edits.places import (
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
+from picluster.provision.remote.steps.stores import find_paths
 
 ORDERS = "/var/lib/picluster-orders/service-orders"
 VALUES_FILE = ".picluster-values.json"
@@ -96,6 +99,7 @@ def collect_holdings(node: Node, paths: list[str]) -> dict[str, Any]:
         },
         "orders": node.read_text(ORDERS),
         "applied": node.read_text(APPLIED_SETTINGS_FILE),
+        "stores": _list_stored_data(node),
         "left": read_json_note(node, REMOVED_VOLUMES_FILE),
         "new_volumes": [file.name for file in _list_folder(node.state_path(NEW_VOLUMES_FOLDER))],
         "journal": read_json_note(node, JOURNAL),
@@ -104,6 +108,13 @@ def collect_holdings(node: Node, paths: list[str]) -> dict[str, Any]:
         "unmeasured": {path: _measure_file_system(node, path) for path, size in filled.items() if size is None},
         "free": {path: _measure_free_bytes(node, path) for path in (VOLUMES_ROOT, *paths)},
     }
+
+
+def _list_stored_data(node: Node) -> list[str]:
+    """Return the files and folders with content in the stores that may have only copies."""
+    patterns = (store.pattern for store in STORES if store.fate in (Fate.DATA, Fate.KEPT))
+    paths = (path for pattern in patterns for path in find_paths(node, pattern) if path.is_file() or any(list_files(path)))
+    return [f"/{path.relative_to(node.locate('/'))}" for path in paths]
 
 
 def _measure_reserved_bytes(file: Path) -> int:

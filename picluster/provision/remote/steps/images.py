@@ -20,12 +20,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from picluster.core.node_stores import Fate
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.layers import LOADING, list_stored_layers, read_image_layers, read_loading_note
 from picluster.provision.remote.manifest import Entry, ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link
+from picluster.provision.remote.steps.stores import delete_owned
 
 LINKS = "images"
 REHEARSAL = "picluster-rehearsal"
@@ -135,12 +137,10 @@ def delete_image_blobs(context: StepContext, steps: Iterable[dict[str, Any]]) ->
 
 def remove_images(context: StepContext, step: dict[str, Any]) -> bool:
     """Remove the images that picluster has loaded and no service links to, and return whether any was removed. If the step
-    names a service, its links, update records and container are removed first."""
+    names a service, its container and the copies of its files are removed first."""
     links = context.node.state_path(LINKS)
     if service := str(step["service"] or ""):
-        for link in (links / service, *links.glob(f"{service}.*")):  # also those of its other versions
-            link.unlink(missing_ok=True)
-        shutil.rmtree(context.node.state_path(f"updates/{service}"), ignore_errors=True)
+        delete_owned(context.node, [Fate.COPY], "container", service)
         # A service that was killed leaves its container behind, and so does a power cut.
         context.node.commands.ask("podman", "rm", "--force", "--ignore", service)
     used_ids = {link.readlink().name for link in _list_directory(links)}

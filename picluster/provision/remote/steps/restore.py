@@ -29,7 +29,6 @@ WHOLLY_OURS = (
     "/var/lib/picluster-rehearsals",
     "/var/lib/picluster-orders",
     "/var/lib/picluster-logs",
-    "/var/lib/containers/picluster-build",
 )
 """Directories that are removed with their content."""
 

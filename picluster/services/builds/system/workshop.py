@@ -6,7 +6,6 @@ Nothing in it is needed. So whatever is doubtful, as after a power cut during a 
 from __future__ import annotations
 
 import fcntl
-import hashlib
 import json
 import os
 import shutil
@@ -16,10 +15,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.core.node_stores import BUILD_CONTEXTS
 from picluster.core.portable.atomic import sync_directory
 from picluster.core.portable.processes import try_program
 from picluster.provision.remote.layers import STORE
-from picluster.services.builds.protocol import WORKSHOP, BuildError, Trouble
+from picluster.provision.remote.steps.stores import BUILD_LOCK, UNFINISHED, delete_build_cache
+from picluster.services.builds.protocol import WORKSHOP, BuildError, Trouble, name_context
 from picluster.services.builds.system.context_copy import measure_folder
 from picluster.services.builds.system.limits import read_free_room, run_within_limits
 
@@ -45,10 +46,10 @@ class Workshop:
         self.folder = root / WORKSHOP[1:]
         self.store = self.folder / "store"
         self.in_memory = root / "run/picluster-build"
-        self._unfinished = self.folder / "unfinished"
+        self._unfinished = self.folder / UNFINISHED
 
     def locate_context(self, image: str) -> Path:
-        return self.folder / "contexts" / hashlib.sha256(image.encode()).hexdigest()[:16]
+        return self._root / BUILD_CONTEXTS[1:] / name_context(image)
 
     def read_records(self, kind: str) -> list[dict[str, Any]]:
         """Return Podman's list of its `layers`, `images` or `containers`."""
@@ -59,7 +60,7 @@ class Workshop:
     def lock(self) -> Iterator[None]:
         """Raises BuildError if another build is running."""
         self.in_memory.parent.mkdir(parents=True, exist_ok=True)
-        with self.in_memory.with_suffix(".lock").open("w") as lock:
+        with (self._root / BUILD_LOCK[1:]).open("w") as lock:
             deadline_s = time.monotonic() + LOCK_WAIT_S
             while not _try_locking(lock.fileno()):
                 if time.monotonic() > deadline_s:
@@ -148,11 +149,7 @@ class Workshop:
         return layer_bytes + measure_folder(self.folder / "tmp") + measure_folder(self.folder / "contexts")
 
     def _empty(self) -> None:
-        """The mark goes last, since a power cut may come meanwhile."""
-        for part in self.folder.iterdir():
-            if part.is_dir():
-                shutil.rmtree(part)
-        shutil.rmtree(self.folder)
+        delete_build_cache(self.folder)
         shutil.rmtree(self.in_memory, ignore_errors=True)
 
 
