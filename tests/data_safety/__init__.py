@@ -3,6 +3,7 @@
 owner       the inventory, and what an owner does or suffers
 home        Pis, disks and a NAS as directories; agents, replicators and programs
 oracle      what a program may find. It knows the writes and what was printed, and no mark of picluster
+only_copies what a plan has to name before a card is given up, and that no other command deletes set-aside data
 verbs       the verbs, by picluster's own planners; `todays_verbs` adds the marks of data and `recover`
 search      plays seeds, and shortens a story that has a fault
 

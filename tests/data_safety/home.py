@@ -21,7 +21,7 @@ from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import AccessError, DataLostError, VolumeError
 from picluster.inventory import load
-from picluster.provision.remote.edits import carry, holdings
+from picluster.provision.remote.edits import carry, holdings, kept
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import Version, stamp_name
@@ -166,7 +166,7 @@ class Pi:
         return False
 
     def ask(self, *words, **_):
-        return {"findfs": str(self.disk) if self.is_plugged else None}[words[0]]
+        return {"findfs": str(self.disk) if self.is_plugged else None, "du": "4\t."}[words[0]]
 
     def run(self, *words, **_):
         match words:
@@ -190,7 +190,7 @@ class Pi:
             answers = []
             try:
                 self.home.tick(self)
-                serve = holdings.serve if request["do"] == "holdings" else carry.serve
+                serve = {"holdings": holdings, "kept": kept}.get(request["do"], carry).serve
                 serve(SimpleNamespace(send=lambda _kind, **found: answers.append(found)), self.node, request)
             except Failure as failure:
                 return [{"kind": "failed", "error": str(failure)}]
@@ -208,6 +208,7 @@ class Home:
         self.stopped, self.holders, self.shrunk = set(), {}, set()
         self.versions, self.stored, self.has_nas = [], {}, True
         """The backups, and by their ID a folder for each path."""
+        self.has_set_aside = False
         self.fuse = None
         """After so many more requests to nodes, the named Pi dies; or the connection breaks, if none is named."""
         self.admits = lambda _pi, _service: True

@@ -9,6 +9,7 @@ from functools import lru_cache
 from picluster.failover.configuration_step import compute_recovery_epoch
 from picluster.inventory.editing import add_volume_copy_to_inventory
 from picluster.provision.remote.edits.holdings import INVENTORY
+from tests.data_safety import only_copies
 from tests.data_safety.home import NAMES, SSD, parsed
 from tests.data_safety.oracle import Fault, app_of
 from tests.data_safety.verbs import is_broken, tag_of
@@ -69,9 +70,12 @@ class Owner:
     def do(self, step, *values):
         """Raises Fault."""
         self.printed = []
+        set_aside = only_copies.list_set_aside(self.home)
         getattr(self, step)(*values)
         self.home.fuse = None
         self.home.live()
+        if set_aside - only_copies.list_set_aside(self.home) and step not in ("new_card", "replace_node", "follow_advice"):
+            raise Fault("deleted only copy", f"{step} has deleted data that was set aside")
 
     def read(self, line, inventory=None):
         """What the owner has read, and goes on all the same."""
@@ -171,11 +175,16 @@ class Owner:
     def replace_node(self, place):
         """Only with a majority of the others; otherwise `node replace` names `recover`."""
         pi = self.home.pis[NAMES[place]]
+        self.read_replacement_plan(pi)
         self.home.kill(pi.name)
         if self.home.members:
             pi.new_card()
             self.verbs.add_node(self, pi.name)
             self._expect_what_is_left()
+
+    def read_replacement_plan(self, pi):
+        if pi in self.home.agents:
+            only_copies.check_plan(self.home, pi, self.verbs.describe_replacement(self, pi.name))
 
     def recover(self, choice=0):
         """The Pis that are off stay so. If `recover` prints commands to choose from, the owner types one."""
@@ -199,6 +208,8 @@ class Owner:
         """At the end all that can be repaired is, and the owner types what picluster names, without a new Pi while a
         majority is left. No app may stay down then, unless its data has no Pi."""
         home, pi1 = self.home, self.home.pis["pi1"]
+        for pi in home.agents:
+            self.read_replacement_plan(pi)
         home.has_nas = True
         pi1.plug(True)
         pi1.mount(True)

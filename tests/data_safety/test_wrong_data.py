@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.data_safety import todays_verbs
 from tests.data_safety.search import FAULTS_OF_0_4, fault_of, play, released_tree, search
 from tests.support.tables import cases
 
@@ -188,6 +189,23 @@ def test_an_app_whose_first_up_was_interrupted_does_not_start_empty_on_a_new_car
 def test_an_app_does_not_start_empty_when_the_last_pi_that_knew_its_data_is_replaced(after, moment):
     new_cards = [("new_card", 1), ("new_card", 0), ("up_while_a_pi_dies", moment)]
     play(("mounted", "copied"), [("back_up",), *new_cards, *after, END], print)
+
+
+@cases(
+    "kinds, steps",
+    {
+        "a failed update": (COPIED, [("update", 0), ("update", 0)]),
+        "a failed update without replicas": (("plain",), [("update", 0), ("update", 0)]),
+        "a rollback": (COPIED, [("update", 0), ("rollback", 0)]),
+        "a rename after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("next_tag", 0), ("rename", 0), ("up",)]),
+        "a removed app": (("plain",), [("swap", 0), ("up",)]),
+        "the other replica is off": (COPIED, [("switch", 1)]),
+    },
+)
+def test_only_the_lines_about_a_pis_own_data_name_its_only_copy(kinds, steps, monkeypatch):
+    assert fault_of(kinds, [*steps, ("replace_node", 0), END]) is None
+    monkeypatch.setattr(todays_verbs, "describe_other_losses", lambda *_: [])
+    assert fault_of(kinds, [*steps, ("replace_node", 0)]).kind == "unnamed only copy"
 
 
 @pytest.mark.parametrize("first", [0, 12])

@@ -6,12 +6,13 @@ from dataclasses import replace
 from picluster.backup.restoring import choose_target_volumes
 from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.versions import VolumeContent
+from picluster.controller.cluster.commands.node_replace import describe_other_losses
 from picluster.controller.cluster.installed_inventory import find_installed_services
 from picluster.controller.edits.requests import ReleaseUnits
 from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.controller.recovery import procedure
 from picluster.controller.recovery.decision import has_steps
-from picluster.controller.recovery.plan_description import describe_recovery_plan
+from picluster.controller.recovery.plan_description import describe_node_replacement, describe_recovery_plan
 from picluster.controller.recovery.surviving_state import (
     CANNOT_LIST_YET,
     add_repository_listing,
@@ -118,6 +119,15 @@ class TodaysVerbs(Verbs):
             raise ProvisionError("it lacks an edit. Apply that first: picluster up")
         for pi in self.home.agents:
             self.write_inventory(pi, content.decode())
+
+    def describe_replacement(self, owner, name):
+        installed = find_installed_services(map(self.holdings, self.home.agents), owner.text.encode())
+        inventory = installed.merge_into(parsed(owner.text), owner.text.encode())[0]
+        with self.pool() as pool:
+            return [
+                *describe_node_replacement(inventory, name, lambda _app: ""),
+                *describe_other_losses(pool, inventory, name),
+            ]
 
     def add_node(self, owner, name):
         installed = find_installed_services(map(self.holdings, self.home.agents), owner.text.encode())

@@ -26,7 +26,7 @@ from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from picluster.services.updates.versions import GroupVersion, ServiceContent
 from picluster.volumes.system.data_versions import MARK
 from tests.controller.shells import Heard, agents_of
-from tests.data_safety import oracle
+from tests.data_safety import only_copies, oracle
 from tests.data_safety.home import NAMES, copy_folder
 from tests.data_safety.oracle import Fault, app_of
 
@@ -66,6 +66,8 @@ class Updates(Rollout):
         if name not in pi.running:
             return to_plain(TrialResult(Verdict.IDLE, notes=(f"{name} is not running, so it had no trial",)))
         offer, service = pi.offers.pop(name), pi.running[name]
+        if is_broken(offer.tag) or offer.data:
+            only_copies.set_aside(self.home, pi, service, "update-" if is_broken(offer.tag) else "rolled-back-")
         if is_broken(offer.tag):
             return to_plain(TrialResult(Verdict.UNDONE, "it keeps crashing"))
         before = [oracle.read(folder) for folder in self.home.folders(pi, service)]
