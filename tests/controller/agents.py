@@ -122,7 +122,7 @@ class Machine:
             self.stamps[str(step["name"])] = str(step["value"])
         elif do == "restore":
             self.files.pop(str(step["path"]), None)
-        elif do != "run":
+        elif do not in ("run", "delete_stores"):
             self._control(step)
 
     def _control(self, step: Mapping[str, object]) -> None:
@@ -223,6 +223,9 @@ class _Shell(Exchanging):
         self._reach()
         if request["do"] == "facts":
             yield {"kind": "facts", "facts": self._machine.facts(self._agents.holder())}
+            return
+        if request["do"] == "kept":
+            yield {"kind": "kept", "pieces": [], "unseen": []}
             return
         steps = request["steps"]
         assert isinstance(steps, list)
