@@ -8,12 +8,9 @@ from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
 from picluster.apps.compose.draft import ServiceDraft, Stack
-from picluster.apps.compose.ports import SSH
 from picluster.apps.compose.section import Section
 from picluster.apps.routes.route import ContainerTarget, LabelledContainer
-from picluster.core.model.containers import (
-    Port,
-)
+from picluster.inventory.apps import Weight
 
 
 def list_exposed_ports(section: Section, draft: ServiceDraft) -> tuple[int, ...]:
@@ -25,19 +22,18 @@ def list_exposed_ports(section: Section, draft: ServiceDraft) -> tuple[int, ...]
 def read_labelled_containers(
     sections: Mapping[str, Section], services: Mapping[str, ServiceDraft], stack: Stack
 ) -> tuple[LabelledContainer, ...]:
-    """Return the containers with the labels and variables that a proxy reads. An import also publishes their routes' ports.
+    """Return the containers with the labels and variables that a proxy reads, and note the routes that are lost.
 
     The keys of `sections` and `services` are names in the Compose file.
     """
     containers = []
     for name, section in sections.items():
         labels = {key: value or "" for key, value in section.read_pairs("labels").items()}
-        variables = services[name].environment
+        variables = services[name].environment | services[name].passwords
         owner = stack.network_owners.get(name, "")
         open_ports = tuple(port for port in services[name].ports if port.number not in services[name].private_ports)
         containers.append(LabelledContainer("", name, name, labels, variables, published=open_ports, network_owner=owner))
-    if not stack.target.is_app:
-        _publish_route_ports(containers, services, stack)
+    _note_routes_without_site(containers, services, stack)
     return tuple(containers)
 
 
@@ -67,55 +63,33 @@ def select_proxy_ports(draft: ServiceDraft, site_ports: Sequence[int]) -> Iterat
         yield from (port for port in dict.fromkeys(site_ports) if port not in numbers)
 
 
-def _publish_route_ports(
+def _note_routes_without_site(
     containers: Sequence[LabelledContainer], services: Mapping[str, ServiceDraft], stack: Stack
 ) -> None:
-    """Publish the ports to which an import's proxy labels lead, unless that would bypass an access rule, and note the sites
-    to write."""
-    from picluster.apps.routes.reading import read_routes  # noqa: PLC0415  loading an inventory does not need it
+    """Note each route of an import, and those of an app to which nothing leads.
+
+    No port is published in their place, since the proxy's own settings may have guarded them.
+    """
+    if stack.target.is_app and not _has_only_routes(containers, services, stack):
+        return
+    from picluster.apps.routes.reading import read_routes  # noqa: PLC0415  loading an inventory rarely needs it
 
     routes = read_routes(containers)
-    restricted_names = {
-        route.name
-        for route in routes
-        if route.path or route.access.objection or route.access.login or route.access.allow is not None
-    }
+    if stack.target.is_app:
+        if names := [route.key for route in routes if not route.is_internal]:
+            stack.notes.verdict_warnings.append((Weight.DOUBTFUL, f"it has no port, and no site in place of {names[0]}"))
+        return
     for route in routes:
         place: tuple[str, ...] = ("services",)
-        if isinstance(target := route.target, ContainerTarget):
-            part = target.container.network_owner or target.container.part
-            draft = services[part]
-            place = ("services", part, "labels")
-            if (
-                target.port
-                and route.name not in restricted_names
-                and (number := _publish_port(target.port, draft, services))
-            ):
-                fix = (
-                    f'To use the reverse proxy instead, add [sites."{route.name}"] with service = "{draft.name}" and '
-                    f"port = {number}"
-                )
-                stack.notes.add_difference(place, f"{route.proxy} does not forward {route.name} to it", fix)
-                continue
+        if isinstance(route.target, ContainerTarget):
+            place = ("services", route.target.container.network_owner or route.target.container.part, "labels")
         fix = f"Add a site for {route.key}, or use picluster services add, which keeps logins and paths"
         stack.notes.add_unsupported(place, f"no proxy reads its labels for {route.proxy}", fix)
 
 
-def _publish_port(container_port: int, draft: ServiceDraft, services: Mapping[str, ServiceDraft]) -> int:
-    """Return the node's port that leads to a container's TCP port, publishing it if needed; or 0 if that is impossible.
-
-    Publishing adds `container_port` to the draft under the same number. That is impossible if SSH or one of the `services`
-    has the number, or if the container is one-shot or uses another's network. On the host's network, the port is returned
-    as it is.
-    """
-    if draft.host_network:
-        return container_port
-    node_port = draft.published.get((container_port, "tcp"))
-    if node_port is not None:
-        return node_port if any((port.number, port.protocol) == (node_port, "tcp") for port in draft.ports) else 0
-    taken_ports = {SSH, *(port for other in services.values() for port in other.published.values())}
-    if container_port in taken_ports or draft.network.owner or draft.oneshot:
-        return 0
-    draft.published[container_port, "tcp"] = container_port
-    draft.ports.append(Port(container_port, container_port))
-    return container_port
+def _has_only_routes(containers: Sequence[LabelledContainer], services: Mapping[str, ServiceDraft], stack: Stack) -> bool:
+    """Tell whether the app has settings for a proxy, and neither a port nor a site."""
+    has_port = any(draft.published or draft.host_network for draft in services.values())
+    keys = (key.lower() for container in containers for key in (*container.labels, *container.variables))
+    is_for_proxy = any(key.startswith(("traefik.", "caddy", "virtual_host")) for key in keys)
+    return is_for_proxy and not has_port and not stack.target.site_ports

@@ -71,28 +71,10 @@ def test_a_port_is_refused(keys, wrong):
 RULE, PORT = "traefik.http.routers.a.rule=Host(`News.home`)", "traefik.http.services.a.loadbalancer.server.port=80"
 
 
-@cases(
-    "labels, keys, ports, site_port",
-    {
-        "its port is opened": ([RULE, PORT], "", ["80"], 80),
-        "two names": ([f"{RULE} || Host(`b.home`)", PORT], "", ["80"], 80),
-        "its port is open already": ([RULE, PORT], "ports: ['81:80']", ["81:80"], 81),
-        "the network of the Pi": ([RULE, PORT], "network_mode: host", [], 80),
-        "its port is for the loopback": ([RULE, PORT], "ports: ['127.0.0.1:81:80']", [], None),
-        "that number is taken": ([RULE, PORT], "ports: ['80:90']", ["80:90"], None),
-        "the port of SSH": ([RULE, PORT.replace("80", "22")], "", [], None),
-        "no port": ([RULE], "", [], None),
-        "two ports": ([RULE, PORT, PORT.replace(".a.", ".b.") + "80"], "", [], None),
-        "a rule for a path": ([f"{RULE} && PathPrefix(`/public`)", PORT], "", [], None),
-        "a middleware may ask for a password": ([RULE, PORT, "traefik.http.routers.a.middlewares=login"], "", [], None),
-    },
-)
-def test_an_import_opens_the_port_of_a_plain_rule_only(labels, keys, ports, site_port):
-    imported = converted(f"services: {{app: {{image: a, labels: {labels}, {keys}}}}}")
-    assert written_keys(imported.services[0]).get("ports", []) == ports
-    site = f'[sites."news.home"] with service = "app" and port = {site_port}'
-    assert any(note.fix.endswith(site) for note in imported.changed) is (site_port is not None)
-    assert ("no proxy reads its labels" in str(said(imported.left))) is (site_port is None)
+def test_an_import_opens_no_port_in_place_of_a_route():
+    imported = converted(f"services: {{app: {{image: a, labels: {[RULE, PORT]}}}}}")
+    assert imported.services[0].ports == []
+    assert "no proxy reads its labels" in str(said(imported.left))
 
 
 def test_a_container_that_traefik_was_to_ignore_is_not_opened():
