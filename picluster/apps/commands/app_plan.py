@@ -38,8 +38,9 @@ from picluster.apps.docker_tools import leave_out_tools
 from picluster.apps.mounts.local_projects import locate_local_source
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.mounts.plan import NewApp, plan_folders
+from picluster.apps.moves.folder_routes import read_folder_routes
 from picluster.apps.recipes.commands.keep_choice import choose_keep
-from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import Route
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -117,7 +118,7 @@ def plan_app(
     sections = _format_sections(name, keys, facts.images)
     edited_text = folders.edit_other_apps(remove_services(text, replaced.values()), str(path))
     new_text = append_checked_sections(edited_text, str(path), sections)
-    routes = read_routes(whole_project.convert_to_services(target, path).labelled) if facts.routes is None else facts.routes
+    routes = _read_own_routes(whole_project, target, path) if facts.routes is None else facts.routes
     plan = SitePlan(
         path, new_text, routes, facts.machine_address, dict(facts.site_secrets), taken_addresses=facts.taken_addresses
     )
@@ -125,7 +126,7 @@ def plan_app(
     sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
     without_sites = load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=any(map(_is_reached, services_named(without_sites, name))))
-    notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
+    notes = [*tool_notes, *sites.list_warnings()]
     notes += () if facts.origin else describe_local_data(inventory, project, imported, replaced, places)
     notes += (*warn_of_much_data(data_bytes or 0), *list_image_notes(name, imported, is_new=not facts.origin))
     notes += warn_of_late_saving(name, project, imported, facts.read_file)
@@ -137,6 +138,10 @@ def plan_app(
     imported = replace(imported, changed=(*drop_fixed_notes(imported.changed, apps_of(after)[name]), *seed_notes))
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
     return replace(planned, is_keep_chosen="keep" not in presets and not find_earlier_keep(replaced))
+
+
+def _read_own_routes(project: ComposeProject, target: ConversionTarget, path: Path) -> list[Route]:
+    return read_folder_routes({"": (project, project.convert_to_services(target, path))})
 
 
 def _is_reached(service: Service) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from picluster.apps.commands.site_plan import HOME_ASSISTANT_ADVICE, Keys, SitePlan
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.routes.decisions import RouteDecision, RouteOutcome, close_route
-from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.reading import LOCAL_NAME, NOT_FOR_OTHERS, read_routes
 from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route
 from picluster.core.console.dialogue import ask_at_terminal
 from picluster.errors import PiclusterError
@@ -73,18 +73,12 @@ class AppSites:
                         RouteDecision(Route(*split_site_key(key)), RouteOutcome.STRANDED, advice=advice)
                     )
 
-    def list_warnings(self, *, is_proxy_known: bool) -> Iterator[str]:
-        """Yield warnings about the new sites: a login of the old proxy may be missing, or Home Assistant needs a setting.
-
-        `is_proxy_known` says that the old proxy's configuration was read, and suppresses the warning about its login.
-        """
+    def list_warnings(self) -> Iterator[str]:
+        """Yield a warning for each new site whose app needs a setting for it."""
         images = dict(zip(self.imported.names, (service.image for service in self.imported.services), strict=True))
         for decision in (decision for decision in self.plan.decisions if decision.is_new_site):
-            route = decision.route
-            if not is_proxy_known and route.target and "site" not in self.given:
-                yield warn_of_unread_proxy([route])
             if find_known_image(images[decision.destination.partition("/")[2]]).section == "home-assistant":
-                yield f"! {route.key}: {HOME_ASSISTANT_ADVICE}"
+                yield f"! {decision.route.key}: {HOME_ASSISTANT_ADVICE}"
 
     def _collect_app_routes(self) -> list[Route]:
         """Return the routes that lead to the app, as the labels of Docker's containers define them.
@@ -117,12 +111,12 @@ class AppSites:
         names_and_paths = [(name.lower(), path) for name, path in map(split_site_key, answers) if name.lower() != NO_SITE]
         first_name = next((route.name for route in routes if DOMAIN.fullmatch(route.name)), "")
         for name in dict.fromkeys(name for name, _ in names_and_paths):
-            if not DOMAIN.fullmatch(name):
+            if not DOMAIN.fullmatch(name) or LOCAL_NAME.fullmatch(name):
                 raise PiclusterError(f"{name!r} is not a valid site name. Use a name such as photos.home")
             matching_routes = [route for route in routes if route.name == name]
             if not matching_routes:
-                matching_routes = [replace(route, name=name) for route in routes if route.name == first_name]
-                copies = [replace(route, name=name) for route in self.plan.routes if route.name == first_name]
+                matching_routes = [_rename_route(route, name) for route in routes if route.name == first_name]
+                copies = [_rename_route(route, name) for route in self.plan.routes if route.name == first_name]
                 self.plan.routes = [*self.plan.routes, *copies]
             for route in matching_routes or [Route(*pair) for pair in dict.fromkeys(names_and_paths) if pair[0] == name]:
                 yield (
@@ -138,6 +132,8 @@ class AppSites:
         """Return how the owner can open a closed route, or "" if `--set site` was used or the route has no host name."""
         if "site" in self.given or not DOMAIN.fullmatch(route.name):
             return ""
+        if LOCAL_NAME.fullmatch(route.name):
+            return f"To open it to your network, add the app with another name, such as --set site={self.app}.home"
         return f'If the app has its own login, add the app with --set site={route.key}, or add [sites."{route.key}"] later'
 
     def _guess_web_service(self) -> str:
@@ -205,24 +201,7 @@ class AppSites:
         )
 
 
-def has_access_rules(route: Route) -> bool:
-    """Return whether the route has a login, or lets in only certain addresses."""
-    return bool(route.access.login) or route.access.allow is not None
-
-
-def warn_of_unread_proxy(routes: Sequence[Route]) -> str:
-    """Return one warning that the sites for these routes may lack a login that the proxy's own settings have.
-
-    The routes have to belong to one kind of proxy, and either all or none of them have access rules.
-    """
-    first_route = routes[0]
-    if len(routes) == 1:
-        guarded_state = "has only the access rules from its labels"
-        fix = f'If they require a login, add users to [sites."{first_route.key}"] before picluster up'
-    else:
-        guarded_state = "have only the access rules from their labels"
-        fix = 'If they require a login for a site, add users to its [sites."NAME"] before picluster up'
-    state = guarded_state if has_access_rules(first_route) else "will be open to your whole network"
-    return (
-        f"! {', '.join(route.key for route in routes)} {state}, and {first_route.proxy}'s own settings were not read. {fix}"
-    )
+def _rename_route(route: Route, name: str) -> Route:
+    """An objection to the old name ends with it."""
+    objection = "" if route.access.objection == NOT_FOR_OTHERS else route.access.objection
+    return replace(route, name=name, access=replace(route.access, objection=objection))

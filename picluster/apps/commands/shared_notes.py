@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.apps.commands.app_sites import has_access_rules, warn_of_unread_proxy
 from picluster.apps.commands.import_services import DIFFERENT, NOT_CARRIED_OVER, NOT_NEEDED
 from picluster.apps.commands.planned_app import PlannedApp
-from picluster.apps.routes.route import Route
 from picluster.core.texts.layout import join_paragraphs
 from picluster.errors import Mistake
 
@@ -18,13 +16,12 @@ HEADINGS = (NOT_CARRIED_OVER, DIFFERENT, NOT_NEEDED, OTHER)
 
 @dataclass(slots=True)
 class _Note:
-    """One statement, with all apps, Compose keys and routes of which it is true."""
+    """One statement, with all apps and Compose keys of which it is true."""
 
     heading: str
     text: str
     apps: list[str] = field(default_factory=list)
     occurrences: list[Mistake] = field(default_factory=list)
-    routes: list[Route] = field(default_factory=list)
 
 
 class GroupedNotes:
@@ -38,13 +35,8 @@ class GroupedNotes:
                     self._add_note(app.name, heading, f"{mistake.wrong}. {mistake.fix}.").occurrences.append(mistake)
             for key in app.imported.own if verbose else ():
                 self._add_note(app.name, NOT_NEEDED, key)
-            routes = {warn_of_unread_proxy([decision.route]): decision.route for decision in app.sites.decisions}
             for paragraph in join_paragraphs(app.notes):
-                if route := routes.get(paragraph):
-                    kind = f"{'restricted' if has_access_rules(route) else 'open'} routes of {route.proxy}"
-                    self._add_note(app.name, OTHER, kind).routes.append(route)
-                else:
-                    self._add_note(app.name, OTHER, paragraph)
+                self._add_note(app.name, OTHER, paragraph)
 
     def describe_own_notes(self, app: str) -> Iterator[str]:
         """Yield the lines of the notes that apply to this app and to no other."""
@@ -79,7 +71,7 @@ class GroupedNotes:
 
 
 def describe_notes_of_one_app(app: PlannedApp) -> Iterator[str]:
-    """Yield the app's further notes, with one warning for all sites of a kind."""
+    """Yield the app's further notes, each only once."""
     notes = GroupedNotes([replace(app, imported=replace(app.imported, left=(), changed=()))], verbose=False)
     return notes.describe_own_notes(app.name)
 
@@ -87,9 +79,7 @@ def describe_notes_of_one_app(app: PlannedApp) -> Iterator[str]:
 def _describe_note(note: _Note) -> Iterator[str]:
     """Yield the lines of a note. If it is about the Compose files of several apps, their places follow its text."""
     mark = "!" if note.heading == NOT_CARRIED_OVER else " "
-    if note.routes:
-        yield warn_of_unread_proxy(note.routes)
-    elif not note.occurrences:
+    if not note.occurrences:
         yield from note.text.splitlines()
     elif len(note.apps) == 1:
         yield from (f"{mark} {mistake}" for mistake in note.occurrences)

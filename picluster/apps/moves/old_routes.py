@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from picluster.apps.moves.projects import OldContainer, OldProject
-from picluster.apps.moves.traefik import read_traefik
+from picluster.apps.moves.traefik import USUAL_PORTS, read_traefik
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import LabelledContainer, Route
 from picluster.apps.routes.traefik_settings import Traefik
@@ -29,18 +29,31 @@ def read_old_routes(
 
     `read_files` is that of `DockerHost`. `machine_address` is its IP address at home, or empty if that is unknown.
     """
+    labelled = [_convert_container(container, project.name) for project in projects for container in project.containers]
     containers = [container for project in projects for container in project.containers]
+    return read_guarded_routes(labelled, containers, read_files, machine_address)
+
+
+def read_guarded_routes(
+    labelled: Sequence[LabelledContainer],
+    containers: Sequence[OldContainer],
+    read_files: Callable[[str, str], Mapping[str, bytes]],
+    machine_address: str,
+) -> list[Route]:
+    """Return the routes of the labels, with the access rules and objections that the proxies among `containers` add."""
     traefiks = [
         read_traefik(container, partial(read_files, container.id), machine_address)
         for container in containers
         if program_of(container.image) == "traefik"
     ]
+    caddy_port_objection = _find_port_objection(_list_caddies(containers), machine_address)
+    nginx_port_objection = _find_port_objection(_list_nginxes(containers), machine_address)
     return read_routes(
-        [_convert_container(container, project.name) for project in projects for container in project.containers],
+        labelled,
         traefiks or [NO_TRAEFIK],
         machine_address=machine_address,
-        caddy_objection=_find_caddy_objection(containers),
-        nginx_objection=_find_nginx_objection(containers),
+        caddy_objection=_find_caddy_objection(containers) or caddy_port_objection,
+        nginx_objection=_find_nginx_objection(containers) or nginx_port_objection,
     )
 
 
@@ -101,9 +114,26 @@ def _convert_container(container: OldContainer, project: str) -> LabelledContain
     )
 
 
+def _list_caddies(containers: Sequence[OldContainer]) -> list[OldContainer]:
+    return [container for container in containers if "docker-proxy" in container.settings.splitlines()]
+
+
+def _list_nginxes(containers: Sequence[OldContainer]) -> list[OldContainer]:
+    return [container for container in containers if program_of(container.image) == "nginx-proxy"]
+
+
+def _find_port_objection(proxies: Sequence[OldContainer], machine_address: str) -> str:
+    """Return a reason unless everybody at home reaches each of the proxies, as for an entry point of Traefik."""
+    for proxy in proxies:
+        web_ports = (port for port in proxy.published if port.inside in USUAL_PORTS)
+        if not proxy.host_network and not any(port.at in ("", machine_address) for port in web_ports):
+            return "its proxy is not open to the network"
+    return ""
+
+
 def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
     """Return why routes from Caddy's labels may have a login that the labels do not show, or an empty string."""
-    proxies = [container for container in containers if "docker-proxy" in container.settings.splitlines()]
+    proxies = _list_caddies(containers)
     if not proxies:
         return "caddy-docker-proxy's container was not found, so it is unknown whether the route requires a login"
     if any(re.search("caddyfile[-_]path", proxy.settings, re.IGNORECASE) for proxy in proxies):
@@ -113,6 +143,6 @@ def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
 
 def _find_nginx_objection(containers: Sequence[OldContainer]) -> str:
     """Return why the routes of nginx-proxy may have a login that cannot be seen here, or an empty string."""
-    proxies = [container for container in containers if program_of(container.image) == "nginx-proxy"]
+    proxies = _list_nginxes(containers)
     is_plain = all(HARMLESS_FOR_NGINX.fullmatch(mount.target) for proxy in proxies for mount in proxy.mounts)
     return "" if proxies and is_plain else "nginx-proxy may require a login for it in its own files"

@@ -17,8 +17,12 @@ def _no_network(monkeypatch):
     monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
 
 
+TRAEFIK = {"image": "traefik", "command": "--providers.docker", "ports": ["80:80"], "volumes": ["/run/docker.sock:/s"]}
+
+
 def survey(folder, services_by_app):
-    for name, service in services_by_app.items():
+    has_routes = any(service.get("labels") for service in services_by_app.values())
+    for name, service in (services_by_app | ({"traefik": TRAEFIK} if has_routes else {})).items():
         (folder / "stacks" / name).mkdir(parents=True)
         content = {"services": {name: service}, "networks": {"front": {"external": True}}}
         (folder / "stacks" / name / "compose.yml").write_text(json.dumps(content))

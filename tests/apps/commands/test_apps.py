@@ -103,12 +103,11 @@ def test_a_volume_leaves_the_free_space_that_its_program_demands(desk, capsys):
     assert "will not start with less than 2.1 GB free. Set a larger size in [apps.news]" in last_line(capsys, "check")
 
 
-def test_a_named_share_is_left_and_a_name_of_traefik_becomes_a_site(desk, capsys):
+def test_a_named_share_is_left_and_a_name_of_traefik_becomes_a_site(desk):
     mounts = ["/mnt/nas/a:/a", "/mnt/docker/media:/b"]
     labels = "['traefik.http.routers.a.rule=Host(`news.home`)', traefik.http.services.a.loadbalancer.server.port=8080]"
     desk.write({"news/compose.override.yml": f"services: {{web: {{labels: {labels}, volumes: {mounts}}}}}"})
-    assert main([*ADD, "--set=shares=/mnt/nas"]) == 0
-    assert "! news.home will be open to your whole network" in capsys.readouterr().out
+    assert main([*ADD, "--set=shares=/mnt/nas", "--set=site=news.home"]) == 0
     web = desk.services()["news-web"]
     assert (web.sites, web.container.shares) == (("http://news.home/",), ("/mnt/nas/a",))
     (desk.folder / "news/compose.yml").unlink()

@@ -17,7 +17,7 @@ TRAEFIK = replace(container("web"), labels=APP_LABELS)
 CADDY = replace(container("web"), labels={"caddy": "a.home", "caddy.reverse_proxy": "{{upstreams}}"})
 NGINX = container("web", settings="VIRTUAL_HOST=a.home")
 PORTS = (Port(80, 80),)
-CADDY_PROXY = container("proxy", settings="docker-proxy")
+CADDY_PROXY = replace(container("proxy", settings="docker-proxy"), published=PORTS)
 
 
 def guard_of(setup, ports=PORTS):
@@ -72,6 +72,7 @@ def test_a_file_that_cannot_be_read_is_not_a_missing_one():
         "Caddy is gone": (CADDY, (), False),
         "nginx-proxy is gone": (NGINX, (), False),
         "Caddy": (CADDY, (CADDY_PROXY,), True),
+        "Caddy on the loopback": (CADDY, (replace(CADDY_PROXY, published=(Port(80, 80, at="127.0.0.1"),)),), False),
         "Caddy with a file": (
             CADDY,
             (replace(CADDY_PROXY, settings="docker-proxy\nCADDY_DOCKER_CADDYFILE_PATH=/a"),),
@@ -81,7 +82,7 @@ def test_a_file_that_cannot_be_read_is_not_a_missing_one():
         **{
             f"nginx-proxy with {folder}": (
                 NGINX,
-                (container("p", ("/a", folder), image="nginxproxy/nginx-proxy"),),
+                (replace(container("p", ("/a", folder), image="nginxproxy/nginx-proxy"), published=PORTS),),
                 "certs" in folder,
             )
             for folder in ("/etc/nginx/certs", "/etc/nginx/htpasswd", "/etc/nginx/conf.d/own.conf", "/app/nginx.tmpl")

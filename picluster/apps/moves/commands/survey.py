@@ -20,9 +20,9 @@ from picluster.apps.compose.project import ComposeProject, find_compose_file, li
 from picluster.apps.links.plan import LinkPlan
 from picluster.apps.mounts.local_projects import include_apps
 from picluster.apps.mounts.old_folders import OldFolders
+from picluster.apps.moves.folder_routes import read_folder_routes
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
 from picluster.apps.routes.decisions import RouteOutcome
-from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
 from picluster.core.console.dialogue import show_step
 from picluster.core.frozen import frozen_dataclass
@@ -194,7 +194,7 @@ class FolderSurvey(Survey):
     """A survey of the Compose stacks in a local folder."""
 
     def __init__(self, path: Path, text: str, answers: Mapping[str, str], folder: Path) -> None:
-        """List the stacks in `folder`, proxies first, and read the routes from their labels."""
+        """List the stacks in `folder`, proxies first, and read their routes."""
         super().__init__(path, text, answers)
         stacks = list_stack_folders(folder)
         counts = Counter(stack.name for stack in stacks)
@@ -203,15 +203,15 @@ class FolderSurvey(Survey):
         proxies = ("proxy", "npm", *(name for name, known in read_known_images().items() if known.may_be_proxy))
         self.project_names = sorted(names, key=lambda name: not any(word in name for word in proxies))
         self._projects: dict[str, ComposeProject] = {}
-        containers = []
+        converted = {}
         for name in names:  # the labels of all stacks are read together, since one can define the login of another
             with suppress(PiclusterError):  # the table names the mistake
                 self._projects[name] = self._open_project(name)[0]
                 imported = self._projects[name].convert_to_services(
                     ConversionTarget(join_name_parts(name, ""), "", is_app=True), path
                 )
-                containers += [replace(container, project=name) for container in imported.labelled]
-        self._routes = read_routes(containers)
+                converted[name] = self._projects[name], imported
+        self._routes = read_folder_routes(converted)
 
     @reusing_loads()
     def propose(self, project_names: Sequence[str]) -> Proposal:
