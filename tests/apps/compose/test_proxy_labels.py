@@ -11,6 +11,7 @@ from picluster.sites.haproxy import CONFIGURATION
 from tests.apps.commands.test_apps import ADD, WEB
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
+from tests.apps.routes.homes import PROXY
 from tests.podman import settings_of
 from tests.support.tables import cases
 
@@ -93,7 +94,7 @@ def with_file(desk, keys):
     },
 )
 def test_a_site_leads_to_a_port_that_only_the_reverse_proxy_reaches(desk, capsys, keys, answers, inside, is_private):
-    with_file(desk, keys)
+    with_file(desk, keys).write({"news/compose.override.yml": f"services: {{{PROXY}}}"})
     assert main([*ADD, *(f"--set={answer}" for answer in answers)]) == 0
     assert capsys.readouterr().out.splitlines()[-1].startswith("✓ news can fail over")
     web, door = (desk.services()[name] for name in ("news-web", "front-door"))

@@ -12,6 +12,7 @@ from picluster.apps.moves.old_firewall import SEPARATOR
 from picluster.core.model.containers import Port
 from picluster.errors import PiclusterError
 from picluster.inventory import load
+from tests.apps.routes.homes import PROXY
 from tests.services.links.homes import OLD, write_home
 
 ADDRESS = "192.168.1.20"
@@ -84,7 +85,8 @@ def test_the_ports_of_a_proxy_are_listed_if_sites_replace_its_routes(tmp_path, l
     write_home(tmp_path)
     path = tmp_path / "home.toml"
     (tmp_path / "stacks/wiki").mkdir(parents=True)
-    (tmp_path / "stacks/wiki/compose.yml").write_text(f"services: {{wiki: {{image: a, expose: [80], labels: {labels}}}}}")
+    services = f"wiki: {{image: a, expose: [80], labels: {labels}}}, {PROXY}"
+    (tmp_path / "stacks/wiki/compose.yml").write_text(f"name: wiki\nservices: {{{services}}}")
     proposal = FolderSurvey(path, path.read_text(), {}, tmp_path / "stacks").propose(["wiki"])
     assert [app.name for app in proposal.apps] == ["wiki"]
     proxy = SimpleNamespace(containers=[SimpleNamespace(ports=(Port(80, 80), Port(443, 443)))])

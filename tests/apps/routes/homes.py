@@ -8,6 +8,8 @@ from picluster.apps.moves.projects import parse_docker_projects
 
 MACHINE = "127.0.0.60"
 FRIEND = "127.0.0.77"
+PROXY = "proxy: {image: traefik, command: --providers.docker, ports: ['80:80'], volumes: ['/run/docker.sock:/s']}"
+"""A service for a Compose file: a Traefik that lets everybody in."""
 HASH = "$2y$04$ykT0jnDXJEFcRrF3y1CZ6uHu5jUbDyu2DZnSBVaOQGkevBJQQnm6y"
 APACHE_HASH = "$apr1$CxLVDwGR$xYQXOXp1UCuSmPDv8KaA41"
 """Both are of the password `word`."""

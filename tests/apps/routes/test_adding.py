@@ -14,7 +14,7 @@ from picluster.inventory.files import read_for_nodes
 from tests.apps.commands.test_apps import WEB
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
-from tests.apps.routes.homes import APACHE_HASH, HASH, format_labels, inspected
+from tests.apps.routes.homes import APACHE_HASH, HASH, PROXY, format_labels, inspected
 from tests.sites.test_provision import CLUSTER
 
 pytestmark = pytest.mark.slow
@@ -138,7 +138,7 @@ def test_a_site_that_follows_its_app_keeps_the_owners_guard(desk):
 
 
 def test_stacks_in_a_folder_share_a_login_and_no_other_list_is_changed(desk):
-    desk.write({"home.secrets/login.htpasswd": "cleo:!\n"})
+    desk.write({"home.secrets/login.htpasswd": "cleo:!\n", "old/proxy/compose.yml": f"services: {{{PROXY}}}"})
     run("add", "./old")
     assert repr(sorted(read_sites(desk).items())) == repr(sorted(MOVED.items())).replace("login", "login-2")
     assert (desk.folder / "home.secrets/login.htpasswd").read_text() == "cleo:!\n"
