@@ -9,8 +9,8 @@ from picluster.apps.commands.site_plan import HOME_ASSISTANT_ADVICE, Keys, SiteP
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.routes.decisions import RouteDecision, RouteOutcome, close_route
 from picluster.apps.routes.reading import LOCAL_NAME, NOT_FOR_OTHERS, read_routes
-from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route
-from picluster.core.console.dialogue import ask_at_terminal
+from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route, describe_missing_proxy
+from picluster.core.console.dialogue import ask_at_terminal, ask_yes_or_no
 from picluster.errors import PiclusterError
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.site_paths import split_site_key
@@ -48,7 +48,7 @@ class AppSites:
                 "It publishes no port. Site name for it, such as photos.home [none]: ", secret=False
             ).split()
         new_sites: list[tuple[Route, Keys]] = []
-        for route in self._choose_routes(routes, names) if names else routes:
+        for route in self._choose_routes(routes, names) if names else self._confirm_routes(routes):
             if route.access.objection:
                 self.plan.decisions.append(
                     RouteDecision(route, RouteOutcome.CLOSED, advice=self._advise_on_closed_route(route))
@@ -101,6 +101,21 @@ class AppSites:
         container = route.target.container if isinstance(route.target, ContainerTarget) else None
         return container is not None and container.project == self.project and container.part not in self.imported.names
 
+    def _confirm_routes(self, routes: Sequence[Route]) -> Sequence[Route]:
+        """Return the routes, and open those that only lack their proxy if the owner says that it guards nothing."""
+        unseen = [
+            route
+            for route in routes
+            if route.access.objection == describe_missing_proxy(route.proxy) and not LOCAL_NAME.fullmatch(route.name)
+        ]
+        if not unseen or not self.asks:
+            return routes
+        question = (
+            f"The settings of {unseen[0].proxy} were not found, and may have a login. Open "
+            f"{', '.join(route.key for route in unseen)} to your network, with only the access rules of the Compose file?"
+        )
+        return [route.open() if route in unseen else route for route in routes] if ask_yes_or_no(question) else routes
+
     def _choose_routes(self, routes: Sequence[Route], answers: Sequence[str]) -> Iterator[Route]:
         """Yield a route for each site that the owner has named, and the app's other routes as closed.
 
@@ -119,11 +134,7 @@ class AppSites:
                 copies = [_rename_route(route, name) for route in self.plan.routes if route.name == first_name]
                 self.plan.routes = [*self.plan.routes, *copies]
             for route in matching_routes or [Route(*pair) for pair in dict.fromkeys(names_and_paths) if pair[0] == name]:
-                yield (
-                    replace(route, access=replace(route.access, objection=""))
-                    if (name, route.path) in names_and_paths
-                    else route
-                )
+                yield route.open() if (name, route.path) in names_and_paths else route
         yield from (
             route.close("--set site does not list it") for route in routes if route.name not in dict(names_and_paths)
         )
@@ -203,5 +214,4 @@ class AppSites:
 
 def _rename_route(route: Route, name: str) -> Route:
     """An objection to the old name ends with it."""
-    objection = "" if route.access.objection == NOT_FOR_OTHERS else route.access.objection
-    return replace(route, name=name, access=replace(route.access, objection=objection))
+    return replace(route.open() if route.access.objection == NOT_FOR_OTHERS else route, name=name)

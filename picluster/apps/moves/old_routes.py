@@ -10,12 +10,12 @@ from functools import partial
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.traefik import USUAL_PORTS, read_traefik
 from picluster.apps.routes.reading import read_routes
-from picluster.apps.routes.route import LabelledContainer, Route
+from picluster.apps.routes.route import CADDY, NGINX, TRAEFIK, LabelledContainer, Route, describe_missing_proxy
 from picluster.apps.routes.traefik_settings import Traefik
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.images.known_images import program_of
 
-NO_TRAEFIK = Traefik("Traefik's container was not found, so it is unknown whether the route requires a login")
+NO_TRAEFIK = Traefik(describe_missing_proxy(TRAEFIK))
 HARMLESS_FOR_NGINX = re.compile(
     r".*/docker\.sock|/etc/(?:nginx/(?:certs|dhparam)|localtime|timezone)|/usr/share/nginx/html|/var/log/nginx"
 )
@@ -135,7 +135,7 @@ def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
     """Return why routes from Caddy's labels may have a login that the labels do not show, or an empty string."""
     proxies = _list_caddies(containers)
     if not proxies:
-        return "caddy-docker-proxy's container was not found, so it is unknown whether the route requires a login"
+        return describe_missing_proxy(CADDY)
     if any(re.search("caddyfile[-_]path", proxy.settings, re.IGNORECASE) for proxy in proxies):
         return "Caddy may require a login for it in its Caddyfile"
     return ""
@@ -144,5 +144,7 @@ def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
 def _find_nginx_objection(containers: Sequence[OldContainer]) -> str:
     """Return why the routes of nginx-proxy may have a login that cannot be seen here, or an empty string."""
     proxies = _list_nginxes(containers)
+    if not proxies:
+        return describe_missing_proxy(NGINX)
     is_plain = all(HARMLESS_FOR_NGINX.fullmatch(mount.target) for proxy in proxies for mount in proxy.mounts)
-    return "" if proxies and is_plain else "nginx-proxy may require a login for it in its own files"
+    return "" if is_plain else "nginx-proxy may require a login for it in its own files"

@@ -135,6 +135,15 @@ class Route:
         nothing."""
         return replace(self, access=self.access.combine(Access(objection=objection)))
 
+    def open(self) -> Route:
+        """Return a copy of the route without its objection. Its login and its allowed addresses stay."""
+        return replace(self, access=replace(self.access, objection=""))
+
+
+def describe_missing_proxy(proxy: str) -> str:
+    """Return the objection to a route whose labels are understood, but whose proxy is not there to be read."""
+    return f"the container of {proxy} was not found, so it is unknown whether the route requires a login"
+
 
 def merge_routes(routes: Sequence[Route]) -> Route:
     """Return one route for several ways to the same name and path. It has the access rules of all, and is closed if their

@@ -109,10 +109,10 @@ def add(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
 
-    def add(folder, services_by_folder, *options):
+    def add(folder, services_by_folder, *options, yes=True):
         files = {f"{name}/compose.yml": json.dumps({"services": one}) for name, one in services_by_folder.items()}
         desk = Desk(tmp_path).write({"home.toml": HOME} | {name: text.replace("$", "$$") for name, text in files.items()})
-        assert main(["services", "add", f"./{folder}", "--yes", *options]) == 0
+        assert main(["services", "add", f"./{folder}", *["--yes"] * yes, *options]) == 0
         capsys.readouterr()
         main(["check"])
         sites = tomllib.loads(desk.path.read_text()).get("sites", {})
@@ -142,3 +142,14 @@ def test_a_closed_route_is_in_the_verdict_until_the_owner_names_a_site(add, name
     sites, verdict = add("wiki", folders, "--set=site=a.home")
     assert sites == {"a.home": "login"}
     assert "no site" not in verdict
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_confirmed", [False, True])
+def test_the_owner_is_asked_about_a_route_that_only_lacks_its_proxy(add, monkeypatch, is_confirmed):
+    monkeypatch.setattr("picluster.apps.commands.app_plan.has_keyboard", lambda: True)
+    monkeypatch.setattr("picluster.apps.commands.app_sites.ask_yes_or_no", lambda _question: is_confirmed)
+    guarded = {"traefik.http.routers.b.rule": "Host(`b.home`)", "traefik.http.routers.b.middlewares": "sso@file"}
+    options = ("--set=address=192.168.1.60", "--set=nodes=pi1,pi2", "--set=keep=60 s")
+    sites, _ = add("wiki", {"wiki": {"wiki": WEB | {"labels": APP_LABELS | guarded}}}, *options, yes=False)
+    assert sites == ({"a.home": None} if is_confirmed else {})
