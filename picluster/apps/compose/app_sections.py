@@ -187,7 +187,7 @@ def _read_app(
     target = ConversionTarget(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
     target = replace(target, home=find_home_network(content.get("network"), ip_address) if own_ports else None)
     target = replace(target, subnet=find_subnet(content.get("network")), address=ip_address)
-    site_ports = tuple((service, port) for service, port in _list_site_targets(content) if service.partition("/")[0] == name)
+    site_ports = tuple(site for site in _list_site_targets(content) if f"{site[0]}/".startswith((f"{name}/", f"{name}-")))
     target = replace(target, main=table.read_string("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=read_images_beside(table.findings.source), part_images=_read_image_overrides(keys))
     if any("network" in part or "options" in part for part in _list_sections(keys, "services")):

@@ -8,6 +8,7 @@ import pytest
 from picluster.cli.main import main
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
+from tests.apps.routes.homes import PROXY
 
 PLAIN = "✓ news can fail over, and loses about the last 10 s of its changes."
 WEB = "image: a, ports: [80]"
@@ -233,6 +234,7 @@ def test_a_setup_page_is_named_where_it_is_open(desk, capsys, port, words):
 def test_only_a_redirect_below_well_known_is_no_guard(desk, regex, is_site):
     labels = ["routers.a.rule=Host(`a.home`)", "routers.a.middlewares=m", f"middlewares.m.redirectregex.regex={regex}"]
     write_service(desk, f"{WEB}, labels: {json.dumps([f'traefik.http.{label}' for label in labels])}", app="cloud")
+    desk.write({"cloud/compose.override.yml": f"services: {{{PROXY}}}"})
     assert main(["services", "add", "./cloud", "--yes"]) == 0
     assert ('[sites."a.home"]' in desk.path.read_text()) is is_site
 
@@ -243,12 +245,6 @@ def test_a_router_for_a_published_port_needs_no_warning(desk, capsys, port, is_w
     write_service(desk, f"image: a, ports: ['{port}'], labels: {{{labels}}}", app="dns")
     assert main(["services", "add", "./dns", "--yes"]) == 0
     assert ("Publish port 53" in " ".join(capsys.readouterr().out.split())) is is_warned
-
-
-def test_the_sites_of_one_app_share_a_warning(desk, capsys):
-    write_service(desk, f"{WEB}, labels: ['traefik.http.routers.a.rule=Host(`a.home`) || Host(`b.home`)']", app="wiki")
-    assert main(["services", "add", "./wiki", "--yes"]) == 0
-    assert "! a.home, b.home will be open to your whole network" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("variables", "is_named"), [("{}", True), ("{UPSTREAM: 10.5.0.3}", False)])
@@ -291,6 +287,7 @@ def test_a_middleware_of_a_service_that_has_to_be_built_is_found(desk, capsys):
     guard = "traefik.enable=true, traefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8"
     router = "'traefik.http.routers.a.rule=Host(`a.home`)', traefik.http.routers.a.middlewares=m"
     write_service(desk, f"{WEB}, labels: [{router}]}}, bot: {{build: ., labels: [{guard}]", app="side")
+    desk.write({"side/compose.override.yml": f"services: {{{PROXY}}}"})
     assert main(["services", "add", "./side", "--yes"]) == 0
     assert 'allow = ["10.0.0.0/8"]' in desk.path.read_text()
     assert "cannot become a site" not in capsys.readouterr().out

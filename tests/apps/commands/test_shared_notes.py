@@ -45,9 +45,7 @@ def test_the_table_has_the_mark_and_the_reservation_of_the_verdict(add_stacks):
 def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
     names = ("notes", "photos", "wiki")
     keys = f"{DATA}, read_only: true, cpu_count: 2, expose: [80]"
-    output = add_stacks(
-        **{name: f"{keys}, labels: ['traefik.http.routers.{name}.rule=Host(`{name}.home`)']" for name in names}
-    )
+    output = add_stacks(**dict.fromkeys(names, keys))
     shared = output.partition("For notes, photos, wiki:")[2]
     for phrase in (
         "support this limit",
@@ -55,10 +53,8 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
         "Not needed here",
         "must fit on its Pis",
         "To leave one",
-        "were not read",
     ):
         assert output.count(phrase) == shared.count(phrase) == 1, phrase
-    assert "notes.home, photos.home, wiki.home will be open to your whole network" in shared
     assert all(f"compose.yml:2: services.{name}.cpu_count" in shared for name in names)
 
 

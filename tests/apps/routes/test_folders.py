@@ -153,3 +153,13 @@ def test_the_owner_is_asked_about_a_route_that_only_lacks_its_proxy(add, monkeyp
     options = ("--set=address=192.168.1.60", "--set=nodes=pi1,pi2", "--set=keep=60 s")
     sites, _ = add("wiki", {"wiki": {"wiki": WEB | {"labels": APP_LABELS | guarded}}}, *options, yes=False)
     assert sites == ({"a.home": None} if is_confirmed else {})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("service", ["wiki/web", "wiki-web"])
+def test_a_site_that_the_owner_writes_ends_the_reservation(add, tmp_path, capsys, service):
+    assert "no site" in add("wiki", {"wiki": {"web": WEB, "worker": {"image": "b"}}})[1]
+    with (tmp_path / "home.toml").open("a") as inventory:
+        inventory.write(f'[addresses.web]\naddress = "192.168.1.60"\n[sites."a.home"]\nservice = "{service}"\nport = 8080\n')
+    assert main(["check"]) == 0
+    assert "no site" not in " ".join(capsys.readouterr().out.split())
