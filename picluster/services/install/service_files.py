@@ -190,7 +190,8 @@ def _find_missing_values(services: tuple[Service, ...]) -> Iterator[tuple[str, s
     for service in services:
         if has_hidden_values(service.container):
             problem = f"one of its values is {HIDDEN}, as in the inventory of a node"
-            yield service.name, problem, "Write the real value into the inventory, or turn on a Pi that has the service"
+            fix = "Write the real value into the inventory. If it is there, turn on the service's Pis, or run picluster up"
+            yield service.name, problem, fix
 
 
 def _find_path_conflicts(services: tuple[Service, ...]) -> Iterator[tuple[str, str, str]]:
