@@ -108,7 +108,9 @@ class UpOptions(
         help="how long to wait for missing nodes, such as 10m (default: do not wait)",
     )
     no_rehearsal: bool = flag("--no-rehearsal", help="skip testing new versions on a copy; do not wait for rehearsals")
-    no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
+    no_undo: bool = flag(
+        "--no-undo", help="keep new versions even if they fail, without rehearsing or watching them; rollback still works"
+    )
     allow_older_image: bool = flag(
         "--allow-older-image", help="go back to an earlier image although a later one wrote the data; not implied by --yes"
     )
@@ -128,8 +130,8 @@ def run(options: UpOptions) -> int:
     if options.wait_s and options.dry_run:
         raise PiclusterError("--wait and --dry-run cannot be combined: a dry run does not wait for nodes; omit one of them")
     path, app_names = split_inventory_and_names(options.inventory, options.targets)
-    if app_names and (options.no_undo or options.wait_s):
-        raise PiclusterError("--no-undo and --wait apply to all apps and services; omit the name")
+    if app_names and options.wait_s:
+        raise PiclusterError("--wait applies to all apps and services; omit the name")
     if options.delete_layer and not options.force_recreate:
         raise PiclusterError("--delete-layer needs --force-recreate")
     if options.force_recreate and not app_names:

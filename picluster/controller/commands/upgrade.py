@@ -126,7 +126,7 @@ class UpgradeInOneGo(UpRun):
         """`settings` have the services that the Pis run. `older` says what is too old, by node."""
         images = InstalledFiles(images=settings.installed_files.images)
         super().__init__(session, replace(settings, installed=InstalledServices(), installed_files=images))
-        self._software_settings = replace(settings, only=SOFTWARE, guards_edits=False, undoes=False)
+        self._software_settings = replace(settings, only=SOFTWARE, guards_edits=False)
         self._older = older
         self._holdings = holdings
 

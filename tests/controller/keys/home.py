@@ -117,7 +117,7 @@ class Home:
 
 
 def run_up(edition, nodes, *, undoes=True):
-    """One `up`, after which nothing may be left to do. Without `undoes`, it has `--no-undo`."""
+    """One `up`, after which nothing may be left to do. Without `undoes`, no service gets a trial, as after a stop."""
     plans, facts = edition.survey(nodes)
     if undoes:
         deployment = UpdatePlanner(edition.inventory.services).plan(plans, facts)

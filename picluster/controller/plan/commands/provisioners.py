@@ -117,15 +117,12 @@ class ProvisionerFactory:
         )
         return replace(material, erasable=self._erasure.list_confirmed_disks(inventory))
 
-    def _configure_updates(self, settings: UpSettings, inventory: Inventory) -> Updates | None:
-        """Return the planner and the context for updates that undo themselves on failure, or None with `--no-undo`."""
-        if not settings.undoes:
-            return None
+    def _configure_updates(self, settings: UpSettings, inventory: Inventory) -> Updates:
         rollout = Rollout(self._session.pool, inventory, identify_controller(), time.sleep, self._confirm)
         only = _list_updated_services(settings, inventory) if settings.keeps_versions else None
         return Updates(
             UpdatePlanner(inventory.services, only),
-            UpdateContext(rollout, new_update_id(), settings.rehearses, self._images.pin_earlier_image),
+            UpdateContext(rollout, new_update_id(), settings.rehearses, self._images.pin_earlier_image, settings.undoes),
         )
 
     def _fetch_wheels(self, folder: Path | None, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:
