@@ -255,7 +255,7 @@ def test_the_plan_names_each_piece_of_data_once(home, verb):
 
 
 @pytest.mark.parametrize("verb", PLANS)
-def test_the_plan_is_silent_about_a_pi_whose_data_others_have_and_not_about_one_that_is_off(home, verb):
+def test_the_plan_is_silent_about_a_pi_whose_data_others_have_unless_that_is_unknown(home, verb):
     shutil.rmtree(home.pi1.at("/var/lib/containers"))
     for folder in home.pi1.at("/var/lib").glob("picluster-*"):
         shutil.rmtree(folder)
@@ -264,6 +264,8 @@ def test_the_plan_is_silent_about_a_pi_whose_data_others_have_and_not_about_one_
     home.pi1.put("/var/lib/containers/picluster-layers/shop-web/managed", "a mark")
     home.pi1.at(f"{STATE}-containers/shop-web/cache").mkdir(parents=True)
     inventory = load(HEAD + APP.format("shop", REPLICATED) + '[backup]\nto = "pi1"\n', "home.toml")
+    assert "cannot be listed" in "".join(PLANS[verb](home.pool, inventory)), "the replica is not mounted"
+    home.pi1.put(f"{STATE}-volumes/shop/turn", "2")
     assert PLANS[verb](home.pool, inventory) == []
     home.pi1.talk = lambda *_: [{"kind": "failed", "error": "its card cannot be read"}]
     assert "cannot be asked" in "".join(PLANS[verb](home.pool, inventory))

@@ -78,7 +78,11 @@ def _describe_unused_data(departure: Departure, now_s: float) -> Iterator[str]:
     for piece in pieces:
         if not any(is_within(piece.place, volume.path) for volume in volumes):
             yield f"{piece.volume}: {describe_piece(piece, now_s)}, in {piece.place}"
-    for entry in departure.holdings[departure.node].stores if departure.node in departure.holdings else ():
+    holdings = departure.holdings.get(departure.node, Holdings())
+    for volume in _list_volumes(departure):
+        if "btrfs" in holdings.list_storage_kinds(volume.name) and volume.is_copied and volume.name not in holdings.copies:
+            yield f"{volume.name}: any data that is set aside in its replica, which cannot be listed now"
+    for entry in holdings.stores:
         if not _is_accounted_for(departure, entry) and all(piece.place != entry.path for piece in pieces):
             yield entry.describe()
 
