@@ -14,6 +14,7 @@ from picluster.services.build_source.context_limits import ContextTally
 from picluster.services.build_source.source import EntryKind, MissingSourceError, is_same_input
 from picluster.services.build_source.system import context
 from picluster.services.build_source.system.context import read_content, read_secrets, read_source
+from picluster.services.outgoing.system import file_facts
 
 FILES = {
     "Dockerfile": "FROM scratch\nCOPY . /\n",
@@ -132,7 +133,7 @@ def test_a_checkout_on_windows_is_the_same_input_and_its_scripts_start(project, 
 
 
 def test_an_unchanged_file_is_not_read_again_and_a_changed_one_is(project, monkeypatch):
-    monkeypatch.setattr(context, "RECENT_NS", 0)
+    monkeypatch.setattr(file_facts, "RECENT_NS", 0)
     time.sleep(0.02)  # the kernel's timestamps are coarse
     source = project.read()
     with monkeypatch.context() as patch:

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import posixpath
 import stat
-import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -15,7 +13,6 @@ from pathlib import Path
 from picluster.core.frozen import replace
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.text_encoding import decode
-from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.host import WINDOWS
 from picluster.core.portable.node_files import convert_text_for_linux, is_executable
 from picluster.core.system.user_cache import locate_cache
@@ -28,11 +25,10 @@ from picluster.services.build_source.ignore_rules import WILDCARD, IgnoreRules, 
 from picluster.services.build_source.source import Entry, EntryKind, MissingSourceError, Source, compute_digest
 from picluster.services.outgoing.folder_filter import FolderFilter, find_private_files
 from picluster.services.outgoing.private_files import Kind
+from picluster.services.outgoing.system.file_facts import FileFacts
 
 PIECE_BYTES = 1 << 20
 """Only a file that fits into one piece may be a text whose line ends are converted."""
-RECENT_NS = 3_000_000_000
-"""A file that has changed so recently may change again without a new timestamp: FAT counts in steps of two seconds."""
 IGNORE_SUFFIXES = (".dockerignore", ".containerignore")
 
 
@@ -83,8 +79,7 @@ def read_content(source: Source, entry: Entry) -> Iterator[bytes]:
     except OSError as error:
         raise _explain_unreadable(source.build, error) from error
     if digest.hexdigest() != entry.sha256:
-        with suppress(OSError, RuntimeError):  # in case that the cache was wrong
-            _locate_hashes(source.build).unlink()
+        _FileHashes(source.build).discard()  # in case that the cache was wrong
         raise PiclusterError(f"{path} has changed since the plan was made. Run this again")
 
 
@@ -220,7 +215,7 @@ def _describe_entry(path: str, item: os.DirEntry[str], hashes: _FileHashes, *, h
     status = item.stat()
     if item.is_dir():
         return Entry(path, EntryKind.FOLDER, stat.S_IMODE(status.st_mode) if has_modes else 0o755)
-    size, sha256, portable_sha256, is_program = hashes.look_up(path, status)
+    size, sha256, portable_sha256, is_program = hashes.describe(path, status)
     mode = stat.S_IMODE(status.st_mode) if has_modes else 0o755 if is_program else 0o644
     return Entry(path, EntryKind.FILE, mode, size, sha256, portable_sha256=portable_sha256)
 
@@ -237,30 +232,14 @@ def _read_pieces(path: Path, build: Build) -> Iterator[bytes]:
             piece = file.read(PIECE_BYTES)
 
 
-def _locate_hashes(build: Build) -> Path:
-    name = hashlib.sha256(json.dumps([build.context, build.dockerfile, build.image]).encode()).hexdigest()[:16]
-    return locate_cache("build-sources") / f"{name}.json"
-
-
-class _FileHashes:
-    """Remembers the hashes of a context's files in the user's cache, so that an unchanged file is not read again."""
-
+class _FileHashes(FileFacts):
     def __init__(self, build: Build) -> None:
+        super().__init__("build-sources", [build.context, build.dockerfile, build.image], 4)
         self._build = build
-        self._began_ns = time.time_ns()
-        self._stored: dict[str, str] = {}
-        self._current: dict[str, str] = {}
-        with suppress(OSError, ValueError, TypeError, RuntimeError):
-            self._stored = dict(json.loads(_locate_hashes(build).read_bytes()))
 
-    def look_up(self, path: str, status: os.stat_result) -> tuple[int, str, str, bool]:
+    def describe(self, path: str, status: os.stat_result) -> tuple[int, str, str, bool]:
         """Return the size, the hash, the portable hash, and whether the content is that of a program."""
-        key = f"{path} {status.st_mtime_ns} {status.st_ctime_ns} {status.st_size} {status.st_ino}"
-        facts = str(self._stored.get(key)).split()
-        if len(facts) != 4 or not facts[0].isdecimal():
-            facts = self._compute(path)
-        if max(status.st_mtime_ns, status.st_ctime_ns) < self._began_ns - RECENT_NS:
-            self._current[key] = " ".join(facts)
+        facts = self.look_up(path, status, lambda: self._compute(path))
         return int(facts[0]), facts[1], facts[2], facts[3] == "program"
 
     def _compute(self, path: str) -> list[str]:
@@ -277,10 +256,3 @@ class _FileHashes:
                 portable.update(piece.replace(b"\r", b""))
         kind = "program" if is_executable(first, 0, from_windows=True) else "data"
         return [str(size), exact.hexdigest(), portable.hexdigest(), kind]
-
-    def save(self) -> None:
-        if self._current != self._stored:
-            with suppress(OSError, RuntimeError):  # without a writable home, each run reads the files
-                file = _locate_hashes(self._build)
-                file.parent.mkdir(parents=True, exist_ok=True)
-                write_atomically(file, json.dumps(self._current).encode(), 0o600)
