@@ -73,7 +73,7 @@ class _Folder:
     is_edited: bool
     """Whether the plan gives any node another archive."""
     holder: str
-    """The node that holds the app's address, as far as that is known."""
+    """The node with the folder in use, as far as that is known."""
     status: FolderStatus = field(default_factory=FolderStatus)
     is_sent: bool = False
     _listing: Listing | None = None
@@ -85,6 +85,9 @@ class _Folder:
     @property
     def title(self) -> str:
         return f"{self.seed.source if self.seed.source != '.' else 'the folder'} of {self.service.app_name}"
+
+    def is_on_any(self, nodes: Collection[str]) -> bool:
+        return not set(nodes).isdisjoint(self.volume.nodes if self.volume.is_copied else [self.holder])
 
     def read_listing(self) -> Listing | None:
         """Return None if this computer has other files than the plan, as when the run keeps the app's version."""
@@ -130,7 +133,7 @@ class _Folder:
     def describe(self, *, is_new: bool) -> Iterator[str]:
         """Yield the lines for the plan."""
         status = self.status
-        is_due = self.is_edited or (status.is_open and not status.is_applied)
+        is_due = self.is_edited or bool(status.missing)
         if not is_due or status.is_applied or (listing := self.read_listing()) is None:
             return
         if is_new or status.is_first:
@@ -176,14 +179,14 @@ class FolderDelivery:
                 notices += [] if folder.is_edited else [problem]
                 refusals += [Refusal(FILE_CONFLICT, folder.service.app_name, problem, "Run this again")] * folder.is_edited
             refusals += [_refuse_conflicts(folder)] if folder.status.conflicts else []
-        return notices, refusals
+        return list(dict.fromkeys(notices)), list(dict.fromkeys(refusals))
 
     def _list_folders(self, plan: Plan, facts: Mapping[str, Facts]) -> Iterator[_Folder]:
         """The data of an app that is still under Docker comes with its migration."""
         targets = (change.target for node in plan.nodes for change in node.changes if change.steps)
         edited = {PIECE_NUMBER.sub("", target.name) for target in targets if target.kind is TargetKind.FILE}
         users: dict[str, list[tuple[Service, Seed]]] = {}
-        for service in (service for service in self._inventory.services if not service.is_held):
+        for service in (service for service in self._inventory.services if service.container and not service.is_held):
             for seed in service.seeds:
                 users.setdefault(seed_name(seed), []).append((service, seed))
         sources = list_seed_sources(self._inventory, self._path) if users else {}
@@ -196,8 +199,10 @@ class FolderDelivery:
             if changed or archive.listing is None:
                 volume = next(volume for volume in service.volumes if volume.name == seed.volume)
                 digest = hashlib.sha256(packed).hexdigest()
-                yield _Folder(
-                    service, seed, volume, sources[name], archive, digest, bool(changed), _find_holder(service, facts)
+                # Without copies, each node has a folder of its own.
+                nodes = [_find_holder(service, facts)] if volume.is_copied else [one for one in volume.nodes if one in facts]
+                yield from (
+                    _Folder(service, seed, volume, sources[name], archive, digest, bool(changed), one) for one in nodes
                 )
 
     def _list_new_images(self, plan: Plan, facts: Mapping[str, Facts]) -> Iterator[tuple[Service, str, CompareImages]]:
@@ -231,7 +236,7 @@ class FolderDelivery:
         """Return what has gone wrong. `ready` names the nodes that have got their changes."""
         by_volume: dict[Volume, list[_Folder]] = {}
         for folder in self._folders:
-            if folder.is_streamed and not folder.status.is_applied and not set(ready).isdisjoint(folder.volume.nodes):
+            if folder.is_streamed and not folder.status.is_applied and folder.is_on_any(ready):
                 by_volume.setdefault(folder.volume, []).append(folder)
         troubles = []
         for folders in by_volume.values():
@@ -249,7 +254,12 @@ class FolderDelivery:
         if any(view.absence or (view.stopped and (folder.is_sent or not folder.is_edited)) for view in views):
             return False
         holder = holder_of(snapshot, folder.service.address)
-        folder.holder = holder if holder and holder in folder.volume.nodes else folder.volume.nodes[0]
+        if folder.volume.is_copied:
+            folder.holder = holder if holder and holder in folder.volume.nodes else folder.volume.nodes[0]
+        elif folder.service.address and folder.holder != holder:  # it has nothing to stop there
+            if not folder.is_sent and (folder.is_edited or folder.read_listing()):
+                self._run_on(folder.holder, folder.upload)
+            return False
         self._run_on(folder.holder, folder.inspect)
         is_missing = folder.status.is_installed and not folder.status.is_applied
         return is_missing and bool(folder.is_edited or folder.read_listing())
