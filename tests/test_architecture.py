@@ -78,7 +78,7 @@ OTHERS = {
     "apps/compose/project": {"os", "pathlib"},
     "services/containers/image_choice": {"pathlib", "threading", "time"},
     "monitoring/history": {"time"},
-    "services/install/seed_archives": {"pathlib", "sys"},
+    "services/mounted_folders/local_folders": {"pathlib"},
     "services/install/service_files": {"pathlib"},
     "services/outgoing/folder_filter": {"os", "pathlib"},
     "volumes/daemon/scheduler": {"threading", "time"},

@@ -29,7 +29,7 @@ from picluster.provision.node_context import BackupMaterial
 from picluster.provision.secrets import FIRST_SETUP, OWN_RECORDS, SHEET_DUE, SIGNS_OF_USE, KeyMaker, Secrets, locate_secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
-from picluster.services.install.seed_archives import NOT_BROUGHT, NOT_BROUGHT_TEXT, has_other_files
+from picluster.services.mounted_folders.local_folders import NOT_BROUGHT, NOT_BROUGHT_TEXT, has_other_files
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700

@@ -10,7 +10,7 @@ from picluster.controller.recovery.system.controller_files import unpack_control
 from picluster.core.system.files import create_file
 from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import Secrets
-from picluster.services.install.seed_archives import NOT_BROUGHT
+from picluster.services.mounted_folders.local_folders import NOT_BROUGHT
 from picluster.services.mounted_folders.system.source import SeedSource
 from tests.apps.compose.test_apps import Desk
 
@@ -32,12 +32,15 @@ def list_brought_folders(path):
 
 
 @pytest.mark.parametrize(
-    "mounts", [["./site:/www:ro", INNER_FILE], ["./site:/www", INNER_FILE], ["./:/www:ro"], ["./site:/www:ro"]], ids=" ".join
+    "mounts",
+    [["./site:/www:ro", INNER_FILE], ["./site:/www", INNER_FILE], ["./:/www:ro"], ["./site:/www:ro"], ["..:/www"]],
+    ids=" ".join,
 )
 def test_a_new_computer_brings_no_part_of_a_folder(tmp_path, mounts):
     archive = back_up(tmp_path / "lost", mounts)
     assert list_brought_folders(tmp_path / "lost/home.toml") != []
     (tmp_path / "new").mkdir()
+    (tmp_path / "new/stray.txt").touch()
     assert list_brought_folders(unpack_controller_files(archive, tmp_path / "new")) == []
 
 

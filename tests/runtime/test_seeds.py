@@ -20,6 +20,7 @@ from picluster.services.mounted_folders.layout import SeedLayout
 from picluster.services.mounted_folders.system import program
 from picluster.services.mounted_folders.system import source as source_module
 from picluster.services.mounted_folders.system.source import SeedSource
+from picluster.services.outgoing.folder_filter import FolderFilter
 
 NAMES = ("a", "b", "c", "inner/d", "inner/e", "inner/deep/f", "odd \t name")
 BALLAST = Random(1).randbytes(2_100_000)
@@ -456,3 +457,13 @@ def test_a_file_that_changes_while_it_is_sent_is_refused_unless_it_has_only_grow
     write(tmp_path, {"conf/a": b"21"})
     with pytest.raises(PiclusterError, match="has changed meanwhile"):
         list(source.read_file("a", entry))
+
+
+def test_a_database_that_becomes_readable_is_not_merged(tmp_path):
+    mount = Mount(tmp_path, files={"PG_VERSION": b"17", "base/test": b"1"}, is_large=True)
+    write(mount.theirs, {"PG_VERSION": b"17", "base/real": b"1"})
+    with pytest.MonkeyPatch.context() as patch:  # root may read everything
+        patch.setattr(FolderFilter, "walk_statuses", lambda _self, _skipped, note_unreadable: note_unreadable("") or ())
+        mount.up()
+    mount.up()
+    assert files_in(mount.theirs) == {"PG_VERSION": b"17", "base/real": b"1"}

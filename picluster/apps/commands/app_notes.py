@@ -20,7 +20,7 @@ from picluster.errors import Mistake
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.services.install.seed_archives import has_seed_files
+from picluster.services.mounted_folders.local_folders import has_seed_files
 
 DOCUMENT_SUFFIXES = (".json", ".xml", ".csv")
 """Mounted files of these types count as data. Unlike a database or a log, they may have to be there at the first start."""

@@ -25,7 +25,7 @@ from picluster.core.portable.permissions import is_private
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.apps import OptionalFiles
 from picluster.provision.steps import MAX_INLINE_BYTES
-from picluster.services.install.seed_archives import NOT_BROUGHT, OUTSIDE_FOLDER
+from picluster.services.mounted_folders.local_folders import NOT_BROUGHT, OUTSIDE_FOLDER
 
 COMPOSE_FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that `docker compose` looks for, in its order."""

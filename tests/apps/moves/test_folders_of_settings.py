@@ -14,7 +14,7 @@ from picluster.apps.moves.commands.replaced_folders import describe_replaced_fil
 from picluster.apps.moves.commands.transfer import plan_copies
 from picluster.inventory.files import read_inventory
 from picluster.runtime.system.mounts.seeds import apply_seed
-from picluster.services.install.seed_archives import MOST_PACKED_BYTES, NOT_BROUGHT
+from picluster.services.mounted_folders.local_folders import MOST_PACKED_BYTES, NOT_BROUGHT
 from picluster.services.mounted_folders.system.source import SeedSource
 from tests import patience
 from tests.apps.moves.test_docker_settings import OldMachine

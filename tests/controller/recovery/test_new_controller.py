@@ -16,7 +16,7 @@ from picluster.controller.recovery.system.controller_files import unpack_control
 from picluster.errors import BackupError
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.secrets import Secrets
-from picluster.services.install.seed_archives import NOT_BROUGHT
+from picluster.services.mounted_folders.local_folders import NOT_BROUGHT
 from tests.controller.shells import Answering, Heard
 from tests.support.tables import cases
 

@@ -28,7 +28,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.shell import Shell
-from picluster.services.install.seed_archives import is_marked_as_data
+from picluster.services.mounted_folders.local_folders import is_marked_as_data
 from picluster.services.outgoing.folder_filter import find_private_files, list_linked_files
 
 CRASH_WATCH_S = 5.0

@@ -15,7 +15,7 @@ from picluster.apps.moves.system.old_paths import list_tree
 from picluster.core.model.containers import Seed, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import services_named
-from picluster.services.install.seed_archives import has_seed_files
+from picluster.services.mounted_folders.local_folders import has_seed_files
 
 
 def describe_replaced_files(inventory_path: Path, inventory: Inventory, members: Sequence[GroupMember]) -> Iterator[str]:

@@ -15,7 +15,7 @@ from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import is_within
 from picluster.core.portable.permissions import make_private_directory
 from picluster.core.system.files import ENV_FILE, ignore_in_git
-from picluster.services.install.seed_archives import MOST_FILES, MOST_PACKED_BYTES, NOT_BROUGHT, NOT_BROUGHT_TEXT
+from picluster.services.mounted_folders.local_folders import MOST_FILES, MOST_PACKED_BYTES, NOT_BROUGHT, NOT_BROUGHT_TEXT
 
 FETCH = f"""[ -e "$1" ] || exit 0
 how=--no-recursion

@@ -22,7 +22,7 @@ from picluster.core.portable.processes import start
 from picluster.core.system.files import ENV_FILE, ignore_in_git
 from picluster.errors import BackupError
 from picluster.provision.secrets import SUFFIX
-from picluster.services.install.seed_archives import NOT_BROUGHT, has_other_files
+from picluster.services.mounted_folders.local_folders import NOT_BROUGHT, has_other_files
 
 
 def archive_in_repository(place: str, password: str) -> tuple[bytes, set[str]]:
@@ -74,7 +74,9 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
     files = _read_archive(archive)
     known_files = {folder / name for name in files}
     for marker in [name for name in files if name.name == NOT_BROUGHT]:
-        if has_other_files(folder / marker.parent, known_files):  # as in a clone, which has the whole folder
+        # A clone has the whole folder. Stray files beside the inventory do not make one.
+        is_clone = any((folder / name).exists() for name in files if name != marker and name.is_relative_to(marker.parent))
+        if is_clone and has_other_files(folder / marker.parent, known_files):
             del files[marker]
     replaceable = _read_archive(earlier_archive) if earlier_archive else {}
     for name, (content, _) in files.items():

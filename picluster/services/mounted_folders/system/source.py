@@ -19,7 +19,8 @@ from picluster.core.portable.node_files import is_executable
 from picluster.errors import PiclusterError
 from picluster.runtime.rules.seed_archive import TOP, format_headers
 from picluster.runtime.rules.seed_listing import FOLDER, HEAD_BYTES, LINK, Entry, Listing, is_database_file
-from picluster.services.install.seed_archives import (
+from picluster.services.mounted_folders.layout import SeedLayout
+from picluster.services.mounted_folders.local_folders import (
     MOST_BYTES,
     MOST_FILES,
     MOST_PACKED_BYTES,
@@ -27,7 +28,6 @@ from picluster.services.install.seed_archives import (
     has_seed_files,
     is_marked_as_data,
 )
-from picluster.services.mounted_folders.layout import SeedLayout
 from picluster.services.outgoing.folder_filter import FolderFilter
 from picluster.services.outgoing.private_files import PrivateFiles
 from picluster.services.outgoing.system.file_facts import FileFacts
@@ -114,6 +114,7 @@ class SeedSource:
             except OSError:
                 unreadable.append(path)
         cache.save()
+        entries.setdefault("", Entry(FOLDER))  # a listing without entries stands for a folder that never had any
         return self._empty._replace(entries=entries, unreadable=tuple(sorted(unreadable)), is_streamed=True)
 
     def _open_cache(self) -> FileFacts:

@@ -1,4 +1,4 @@
-"""The limits of a seed's archive, and the folders that are no seeds. `picluster.services.mounted_folders` brings seeds."""
+"""The limits of a seed's archive, and the folders that are no seeds."""
 
 from __future__ import annotations
 
