@@ -27,8 +27,6 @@ SETTINGS = (
 )
 MOUNT_POINTS = ("/dev", "/etc", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/run", "/run/secrets", "/proc", "/sys")
 """Podman leaves these empty files and folders in the layer of a `RUN`."""
-MOUNT_FOLDER = ("folder", "1755", 0, 0, b"")
-"""Podman also leaves the folders that it has made on the way to a mount's target."""
 FAILED = {"the build": "fails"}
 REFUSED = "refused"
 
@@ -68,9 +66,6 @@ def _describe_member(archive, member):
 def list_differences(ours, dockers):
     if FAILED in (ours, dockers):
         return [] if ours == dockers else [f"it fails only with {'picluster' if ours == FAILED else 'Docker'}"]
-    plain_folder = ("folder", "755", *MOUNT_FOLDER[2:])
-    ours = {key: one for key, one in ours.items() if one != MOUNT_FOLDER or key in dockers}
-    ours = {key: plain_folder if one == MOUNT_FOLDER else one for key, one in ours.items()}
     keys = sorted(key for key in {*ours, *dockers} if ours.get(key) != dockers.get(key))
     return [f"{key}: {ours.get(key)}, but with Docker {dockers.get(key)}" for key in keys]
 
@@ -159,7 +154,7 @@ class PiBuilder:
                 require_features(source, platform, [node.podman_version])
                 bases = [self._bases[one.reference] for one in source.dockerfile.list_base_images(platform)]
                 job = BuildJob(source, platform, bases, read_secrets(build), {}, 0)
-                built = build_on_node(node, job, survey_workshop(node, build.image), node.cache, lines.append, print)
+                built = build_on_node(node, job, survey_workshop(node, build.image), node.cache, lines.append, lines.append)
                 self._pinned = (source.digest, describe_built_image(node, built))
         except InventoryError as error:
             lines.append(str(error))

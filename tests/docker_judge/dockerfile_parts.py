@@ -164,6 +164,12 @@ MOUNTS = {
     "go": part(
         "WORKDIR /go", "WORKDIR src", "RUN --mount=type=bind,target=. cat main.go >/out/server", files={"main.go": "@"}
     ),
+    "mount over files of the image": part(
+        "COPY lock /out/",
+        "RUN --mount=source=lock,target=/out/lock --mount=type=cache,target=/srv --mount=type=tmpfs,target=/tmp \\\n"
+        "    --mount=type=cache,target=/opt/new/cache cat /out/lock >/opt/new/kept",
+        files={"lock": "@"},
+    ),
     "mounted folder": part("RUN --mount=src=./lib/,dst=/mnt/lib ls /mnt/lib >/out/lib", files={"lib/module@": ""}),
     "mounted link": part(
         "RUN --mount=source=linked,target=/linked cat /linked >/out/linked", files={"linked": "->target", "target": "@"}

@@ -38,14 +38,13 @@ from picluster.services.build_source.instructions import (
     split_instructions,
 )
 from picluster.services.build_source.source import Entry, EntryKind, Source
+from picluster.services.builds.protocol import DECOY, EMPTY_CONTEXT
 from picluster.services.containers.inventory import expand_image_reference
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PROXY_ARGUMENT = re.compile(r"(?:HTTPS?|FTP|NO|ALL)_PROXY", re.IGNORECASE)
 """These reach RUN without an ARG."""
 EXPANDING = ("ADD", "COPY", "LABEL", "STOPSIGNAL", "USER", "WORKDIR")
-EMPTY_CONTEXT = "picluster-empty"
-"""The name of an empty folder that the node gives to the build."""
 MOUNT_ALIASES = {"src": "source", "dst": "target", "destination": "target", "readwrite": "rw", "readonly": "ro"}
 
 
@@ -290,7 +289,7 @@ def _format_mount(mount: dict[str, str], folder: str) -> str:
         if mount.get(switch):
             mount[switch if mount.pop(switch).lower() == "true" else opposite] = ""
     if "target" in mount:
-        mount["target"] = posixpath.normpath(posixpath.join(folder, mount["target"]))
+        mount["target"] = DECOY + posixpath.normpath(posixpath.join(folder, mount["target"]))
     if mount.get("required") == "":
         mount["required"] = "true"
     if mount.get("sharing") == "private":

@@ -20,6 +20,10 @@ from picluster.core.node_stores import BUILD_CACHE
 WORKSHOP = BUILD_CACHE
 MEMORY_RESERVE_BYTES = 100_000_000
 """A build is ended when the node has less memory available."""
+EMPTY_CONTEXT = "picluster-empty"
+"""The name of an empty folder that a Dockerfile may copy from."""
+DECOY = "/picluster-mount"
+"""Precedes the target of each mount in a Dockerfile: see `picluster.services.builds.system.mount_targets`."""
 
 
 def name_context(image: str) -> str:
@@ -62,6 +66,8 @@ class BaseImage(NamedTuple):
 class BuildOrder(NamedTuple):
     image: str
     dockerfile: str
+    mount_program: str
+    """The text of `picluster.services.builds.system.mount_targets`."""
     options: list[str]
     """Those of `podman build` that come from the Compose file."""
     bases: list[BaseImage]

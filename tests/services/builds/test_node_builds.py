@@ -222,3 +222,13 @@ def test_an_argument_is_neither_shown_nor_left_in_the_environment(node):
     del settings["history"]  # as with Docker
     assert (node.read_files(built)["length"][1], "STEP 2/3: ARG TOKEN" in node.output) == (b"6\n", True)
     assert "sesame" not in f"{settings} {node.output}"
+
+
+@pytest.mark.slow
+@pytest.mark.needs(*NEEDS)
+def test_a_mount_neither_deletes_from_the_image_nor_adds_to_it(node):
+    (node.context / "lock").write_text("1")
+    mounts = "--mount=source=lock,target=lock --mount=source=lock,target=/new/lock --mount=type=cache,target=/app/cache"
+    built = node.build(f"FROM busybox:1\nWORKDIR /app\nCOPY lock .\nCOPY lock cache/\nRUN {mounts} cat /new/lock >copy\n")
+    names = [name for name in node.read_files(built) if name.startswith(("app/", "new"))]
+    assert sorted(names) == ["app/cache", "app/cache/lock", "app/copy", "app/lock"]

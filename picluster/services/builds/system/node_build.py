@@ -21,6 +21,7 @@ from picluster.inventory.images.builds import Build
 from picluster.provision.node_context import NodeImage
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.software.standalone import build_standalone_program
 from picluster.provision.steps import Blob
 from picluster.services.build_source.source import EntryKind, Source
 from picluster.services.build_source.system.context import read_content
@@ -133,6 +134,7 @@ def build_on_node(
     order = BuildOrder(
         image=source.build.image,
         dockerfile=translation.text,
+        mount_program=build_standalone_program("picluster.services.builds.system.mount_targets"),
         options=[*_list_podman_options(source.build, translation), *([] if job.uses_cache else ["--no-cache"])],
         bases=[BaseImage(names[base.reference], base.number, base.manifest.decode()) for base in bases],
         entries=[ContextEntry(one.path, one.mode, one.sha256, one.link) for one in source.entries],

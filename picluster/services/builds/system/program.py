@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.steps.images import VERSION
-from picluster.services.builds.protocol import BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
+from picluster.services.builds.protocol import EMPTY_CONTEXT, BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
 from picluster.services.builds.system.context_copy import hash_files, update_copy
 from picluster.services.builds.system.limits import list_inherited_limits, read_free_memory, read_free_room
 from picluster.services.builds.system.workshop import Workshop
@@ -128,6 +128,7 @@ class Build:
         context = workshop.locate_context(order.image)
         with workshop.work(self._say):
             secrets = {name: b"".join(self._receive(size)) for name, size in order.secrets}
+            (workshop.folder / "crun-mounts").write_text(order.mount_program, encoding="utf-8")
             self._blobs.mkdir(exist_ok=True)
             for digest, size in order.blobs:
                 with (self._blobs / digest).open("wb") as file:
@@ -186,7 +187,7 @@ def _write_inputs(folder: Path, order: BuildOrder, secrets: dict[str, bytes]) ->
     (folder / "ignore").write_text("!*\n", encoding="ascii")
     (folder / "empty").mkdir(exist_ok=True)
     options = [
-        f"--build-context=picluster-empty={folder}/empty",  # see `picluster.services.build_source.translation`
+        f"--build-context={EMPTY_CONTEXT}={folder}/empty",
         f"--file={folder}/Dockerfile",
         f"--ignorefile={folder}/ignore",
         f"--iidfile={folder}/id",

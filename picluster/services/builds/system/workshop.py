@@ -20,7 +20,7 @@ from picluster.core.portable.atomic import sync_directory
 from picluster.core.portable.processes import try_program
 from picluster.provision.remote.layers import STORE
 from picluster.provision.remote.steps.stores import BUILD_LOCK, UNFINISHED, delete_build_cache
-from picluster.services.builds.protocol import WORKSHOP, BuildError, Trouble, name_context
+from picluster.services.builds.protocol import DECOY, WORKSHOP, BuildError, Trouble, name_context
 from picluster.services.builds.system.context_copy import measure_folder
 from picluster.services.builds.system.limits import read_free_room, run_within_limits
 
@@ -31,8 +31,11 @@ MOST_IMAGES = 150
 """Each instruction leaves one, and Podman reads them all to find a cached step."""
 LOCK_WAIT_S = 20.0
 """An interrupted build needs a moment to tidy up."""
-RUNTIME = """#!/bin/sh
-for word; do shift; set -- "$@" "$word"; [ "$word" != create ] || set -- "$@" --no-new-keyring; done
+RUNTIME = f"""#!/bin/sh
+for word; do
+    shift; set -- "$@" "$word"; [ "$word" != create ] || set -- "$@" --no-new-keyring
+    case $word in create | delete) ! grep -qs {DECOY} config.json || python3 -IBS "$0-mounts" $word || exit; esac
+done
 exec crun --cgroup-manager=disabled "$@"
 """
 """With a control group of its own, RUN would leave the limits. A node that is a container itself cannot make keyrings, and
