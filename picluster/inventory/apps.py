@@ -14,7 +14,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.timed_commands import TimedCommand
-from picluster.errors import Mistake
+from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.groups import group_of
 from picluster.inventory.images.builds import Build
 from picluster.inventory.images.known_images import find_known_image
@@ -32,8 +32,9 @@ class Weight(enum.IntEnum):
 
     DOUBTFUL = 1
     """It can fail over, but certainly lacks some files or an address that it had with Docker."""
-    LOSES_DATA = 2
-    DOES_NOT_WORK = 3
+    MAY_NOT_WORK = 2
+    LOSES_DATA = 3
+    DOES_NOT_WORK = 4
 
 
 @frozen_dataclass
@@ -126,6 +127,8 @@ class AppSource:
     builds: tuple[Build, ...] = ()
     secret_files: tuple[str, ...] = ()
     """The absolute paths of the files that its Compose file declares as secrets."""
+    inactive: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """Why a service of the Compose file is not on the Pis and how to change that, by its name there."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""
@@ -209,6 +212,15 @@ def services_named(inventory: Inventory, name: str) -> tuple[Service, ...]:
         ordered.append(next(service for service in unordered if names.isdisjoint(service.after)))
         unordered.remove(ordered[-1])
     return tuple(ordered)
+
+
+def refuse_inactive_service(inventory: Inventory, name: str) -> None:
+    """Raise PiclusterError if the name is that of a Compose service which is not on the Pis, so that it is not called
+    unknown."""
+    for app in apps_of(inventory).values():
+        for part, reason in app.inactive.items():
+            if name in (f"{app.name}/{part}", part_name(app.name, part)) and not services_named(inventory, name):
+                raise PiclusterError(f"{name} is not deployed: {reason}, and run picluster up")
 
 
 def suggest_whole_app(inventory: Inventory, name: str) -> str:

@@ -13,7 +13,6 @@ from typing import Any
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
 from picluster.apps.compose.file_servers import find_mount_point_clashes
-from picluster.apps.compose.ports import describe_port_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside
 from picluster.apps.compose.saving_warnings import list_late_savings
 from picluster.apps.compose.site_ports import find_home_network, find_subnet, select_proxy_ports
@@ -47,6 +46,7 @@ from picluster.inventory.files import read_images_beside
 from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import APP_KEYS, ServiceSpec, read_plain_keys
+from picluster.inventory.survival import ALSO
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.inventory import IMAGE
@@ -325,7 +325,6 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
     """Yield each reason why the app cannot start or fail over on the Pis, as its severity and its text."""
     yield from draft.imported.weighed
     yield from warn_of_single_node_folders(draft.folders)
-    yield from ((Weight.DOES_NOT_WORK, clash) for clash in describe_port_clashes(draft.imported.services))
     for service in draft.imported.services:
         known = find_known_image(service.image)
         added_mounts = str(sections["services", service.name].get("volumes"))
@@ -341,6 +340,14 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
         elif known.instead not in ("", "sites"):  # a proxy can have its routes in files
             problem = f"{program_of(service.image)} manages Docker, which nodes do not run"
             yield Weight.DOES_NOT_WORK, f"{problem}. Instead, use {known.instead}"
+
+
+def _find_heaviest(warnings: Sequence[tuple[Weight, str]]) -> tuple[Weight, str] | None:
+    """One cause is enough to withhold a check mark. Reservations come with one, so all are named."""
+    heaviest = max(warnings, key=lambda warning: warning[0], default=None)
+    if heaviest and heaviest[0] is Weight.DOUBTFUL:
+        return Weight.DOUBTFUL, ALSO.join(dict.fromkeys(text for _, text in warnings))
+    return heaviest
 
 
 def explain_docker_tool(image: str) -> str:
@@ -525,7 +532,7 @@ def _build_app_source(
         imported.secrets,
         next((path[1] for path in sections if path[0] == "volumes"), ""),
         draft.target.main,
-        max(_list_compatibility_warnings(draft, sections), key=lambda note: note[0], default=None),
+        _find_heaviest(list(_list_compatibility_warnings(draft, sections))),
         dict(zip(imported.names, (spec.name for spec in specs), strict=True)),
         draft.keys.get("from", ""),
         tuple(draft.keys.get("without", ())),
@@ -543,6 +550,10 @@ def _build_app_source(
         late_savings=tuple(list_late_savings(project, imported, overrides)),
         builds=imported.builds,
         secret_files=imported.secret_files,
+        inactive={
+            **imported.inactive,
+            **dict.fromkeys(project.left_out, "it is in leave_out. Delete it there"),
+        },
     )
 
 

@@ -95,6 +95,8 @@ class ConvertedProject:
     """The services of the Compose file that have no replicas, and are therefore not among `names`."""
     secret_files: tuple[str, ...]
     """The absolute paths of the files under `secrets`."""
+    inactive: Mapping[str, str]
+    """Why a service of the Compose file is not among `names`, and how to change that."""
 
 
 def convert_document(
@@ -160,6 +162,7 @@ def convert_document(
         builds,
         stopped,
         tuple(files.locate_source(secret.file) for secret in stack.declared_files["secrets"].values() if secret.file),
+        notes.inactive | dict.fromkeys(stopped, "it has 0 replicas. Give it one in the Compose file"),
     )
 
 
@@ -271,6 +274,7 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
     elif not has_image:
         notes.add_mistake(section.path, "it has no image", "Add image: with the name of an image")
     elif (profiles := section.read_texts("profiles")) and not {"*", *profiles} & active_profiles:
+        notes.inactive[name] = f"its profile {profiles[0]} is off. Add it to COMPOSE_PROFILES in the app's .env"
         problem = f"{name} is skipped: Compose starts it only with --profile"
         notes.add_unsupported(
             section.path_of("profiles"), problem, f"If it should run, add COMPOSE_PROFILES={profiles[0]} to .env"

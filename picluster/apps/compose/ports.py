@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 
@@ -155,15 +154,3 @@ def _is_open_to_the_home(host: str, target: ConversionTarget) -> bool:
 def _is_within_the_machine(host: str) -> bool:
     address = _parse_host_address(host)
     return address is not None and (address.is_loopback or address in DOCKER_NETWORKS)
-
-
-def describe_port_clashes(services: Iterable[ServiceDraft]) -> Iterator[str]:
-    """Yield cause and fix for each port that two containers had at different addresses, and would have at one."""
-    owners: dict[tuple[str, int | None, str], str] = {}
-    for service in services:
-        for ports in service.network.unmanaged_ports:
-            if (
-                ports.at
-                and (owner := owners.setdefault((ports.at, ports.number, ports.protocol), service.name)) != service.name
-            ):
-                yield f"{owner} and {service.name} would both use port {ports.number}. Change one of them"

@@ -49,6 +49,8 @@ class ConversionNotes:
         """The severity and text of the notes that affect the verdict on whether the app can fail over."""
         self.unneeded_keys: dict[str, None] = {}
         """Keys that need no place in an inventory."""
+        self.inactive: dict[str, str] = {}
+        """Why a service is skipped and how to change that, by its name in the Compose file."""
         self._value_count = 0
         self._character_count = 0
         self._required_errors: set[str] = set()

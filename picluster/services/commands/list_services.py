@@ -24,7 +24,7 @@ from picluster.core.console.options import JsonOption, flag
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.commands.status import advise_if_no_node_answered
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import services_named
+from picluster.inventory.apps import refuse_inactive_service, services_named
 from picluster.inventory.commands.expansion_cache import read_inventory_for_listing
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_inventory
@@ -52,7 +52,9 @@ def run_ps(options: PsOptions) -> int:
     name = options.service
     if name and "/" in name and not uses_local_agent(options.inventory, options.run_dir):
         # Only the inventory knows which container has the app's own name.
-        for service in services_named(read_inventory(find_inventory(options.inventory)), name):
+        inventory = read_inventory(find_inventory(options.inventory))
+        refuse_inactive_service(inventory, name)
+        for service in services_named(inventory, name):
             name = f"{service.app}/{service.name}"
     return list_services(options, partial(print_service_states, as_json=options.json, name=name, is_brief=True))
 

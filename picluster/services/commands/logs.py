@@ -29,7 +29,7 @@ from picluster.core.model.services import Exit, pick_last_exit
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.exits import describe_last_exit
 from picluster.errors import ControlError, PiclusterError
-from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.apps import apps_of, refuse_inactive_service, services_named
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.monitoring.commands.logs import DEFAULT_LOG_LINES, show_agent_logs
 from picluster.provision.commands.chosen_nodes import open_inventory
@@ -90,6 +90,7 @@ def run(options: LogsOptions) -> int:
     """Run `picluster logs`: show the log of the named app or service, or else those of the agents. Return the exit code."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     name = options.names[0] if len(options.names) == 1 else ""
+    refuse_inactive_service(inventory, name)
     if name and inventory.node(name) is None and services_named(inventory, name):
         return show_service_logs(path, inventory, name, options)
     if options.previous:

@@ -18,7 +18,7 @@ from picluster.core.console.dialogue import show_lines
 from picluster.core.console.options import Completion, DryRunOption, words
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError
-from picluster.inventory.apps import services_named
+from picluster.inventory.apps import refuse_inactive_service, services_named
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.files import read_inventory
 from picluster.services.commands.start_stop import carry_out_order
@@ -58,6 +58,9 @@ def send_order(order: str, options: OrderOptions, afterwards: Callable[[Session,
     from picluster.services.health.readiness_wait import fetch_last_lines  # noqa: PLC0415  as above
 
     path, inventory = open_inventory(options.inventory)
+    for name in options.services:
+        if "/" in name:  # the nodes know its other name until the next `up`
+            refuse_inactive_service(inventory, name)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
         fetch_lines = partial(fetch_last_lines, cluster)

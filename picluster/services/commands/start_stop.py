@@ -16,7 +16,7 @@ from picluster.core.model.snapshot import ServiceView
 from picluster.core.texts.app_rows import list_app_rows
 from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import services_named
+from picluster.inventory.apps import refuse_inactive_service, services_named
 from picluster.inventory.value_reader import suggest_option
 from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.orders.order_storage import OrderStorageVerdict, await_storage
@@ -90,6 +90,7 @@ def require_services(inventory: Inventory, name: str, path: Path) -> tuple[Servi
     `path` names the inventory in that message."""
     if services := services_named(inventory, name):
         return services
+    refuse_inactive_service(inventory, name)
     names = list(
         dict.fromkeys(candidate for service in inventory.services for candidate in (service.app, service.name) if candidate)
     )

@@ -21,7 +21,7 @@ from picluster.core.system.files import replace_file_without_backup
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.layout import format_next_steps
 from picluster.errors import ImageError, PiclusterError, ProvisionError
-from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.apps import apps_of, refuse_inactive_service, services_named
 from picluster.inventory.commands.inventory_option import find_inventory, format_up_command
 from picluster.inventory.files import read_document, read_file, read_inventory
 from picluster.inventory.images.builds import is_built_image
@@ -175,6 +175,7 @@ def _select_services(inventory: Inventory, path: Path, name: str | None, target_
     services = inventory.services if name is None else services_named(inventory, name)
     images = {service.name: service.container.image for service in services if service.container}
     if name is not None and not images:
+        refuse_inactive_service(inventory, name)
         fix = suggest_option(name, names) if names else "docs/guides/services.md shows how to write one"
         raise PiclusterError(f"{path} has no service {name} with an image. {fix}")
     if target_tag in (None, NEWEST):
