@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator
+from functools import cache, partial
 
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.missing_files import list_missing_files, was_deployed
@@ -14,7 +15,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.apps import AppSource, Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
-from picluster.inventory.survival import AppNeeds
+from picluster.inventory.survival import AppNeeds, BuildFindings
 
 DATABASE_FOLDER = re.compile(r"/(?:var/lib|bitnami|data/db|opt/couchdb/data)(?:/.*)?")
 
@@ -31,6 +32,7 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
         unexplained = [folder for folder in app.data if folder.is_unexplained]
         if unexplained and was_deployed(app, source):
             unexplained = []
+        doubts = [app.heaviest[1]] if app.heaviest and app.heaviest[0] is Weight.MAY_NOT_WORK else []
         yield AppNeeds(
             name,
             conflict,
@@ -38,8 +40,17 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
             tuple(reservations),
             tuple(unexplained),
             obstacles=tuple(clash.text for clash in clashes if name in clash.apps and clash.is_certain),
-            doubts=tuple(clash.text for clash in clashes if name in clash.apps and not clash.is_certain),
+            doubts=(*doubts, *(clash.text for clash in clashes if name in clash.apps and not clash.is_certain)),
+            check_builds=cache(partial(_check_builds, app, inventory, source)),
         )
+
+
+def _check_builds(app: AppSource, inventory: Inventory, source: str) -> BuildFindings:
+    if not app.builds:
+        return BuildFindings()
+    from picluster.services.builds.commands.offline_check import check_builds  # noqa: PLC0415  most clusters build nothing
+
+    return check_builds(app.builds, inventory, source)
 
 
 def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, str]]]:

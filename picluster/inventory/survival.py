@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import field
 from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
@@ -30,6 +31,14 @@ SPARE_MB = 1_000
 
 
 @frozen_dataclass
+class BuildFindings:
+    """What `up` would say of an app's builds."""
+
+    refusals: tuple[str, ...] = ()
+    reservations: tuple[str, ...] = ()
+
+
+@frozen_dataclass
 class AppNeeds:
     """What an app expects beyond its Compose file, and may not find. Only the controller's inventory has this."""
 
@@ -46,6 +55,8 @@ class AppNeeds:
     """Why it does not work, each with its fix."""
     doubts: tuple[str, ...] = ()
     """Why it may not work, each with its fix."""
+    check_builds: Callable[[], BuildFindings] = field(default=BuildFindings, compare=False)
+    """Reads the sources, which takes too long to do for each command."""
 
 
 class Folder(Protocol):
@@ -109,8 +120,9 @@ def describe_survival(
     does not show, and `doubt` a possible one. A service that is no app needs the `folder`.
     """
     app = apps_of(inventory).get(name)
+    needs = find_app_needs(inventory, name)
     objection = _find_worst_problem(inventory, name, services, obstacle)
-    if doubts := ALSO.join(filter(None, (doubt, *find_app_needs(inventory, name).doubts))):
+    if doubts := ALSO.join(filter(None, (doubt, *needs.doubts))):
         objection = f"{objection}{ALSO}{doubts}" if objection else f"may not work on these Pis: {doubts}"
     if objection:
         return f"! {name} {objection}."
@@ -121,7 +133,8 @@ def describe_survival(
     needed_paths = [path for service in services for path in list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     reservations = [*_warn_of_written_shares(services), *_warn_of_device_folders(services)]
-    reservations += [*find_app_needs(inventory, name).reservations, *([app.heaviest[1]] if app and app.heaviest else ())]
+    reservations += [*needs.reservations, *needs.check_builds().reservations]
+    reservations += [app.heaviest[1]] if app and app.heaviest else []
     remark = BEFORE_RESERVATIONS + ALSO.join(reservations) if reservations else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{remark}."
 
@@ -220,6 +233,8 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
     needs = find_app_needs(inventory, name)
     if cause := needs.conflict or cause or ALSO.join(needs.obstacles):
         return f"does not work on these Pis: {cause}"
+    if refusals := needs.check_builds().refusals:
+        return f"cannot be built: {ALSO.join(refusals)}"
     if paths := needs.missing_files:
         return f"cannot start yet: it needs {join_first_few(paths)}. Create the missing paths"
     if folders := needs.external_volumes:

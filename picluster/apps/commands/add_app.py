@@ -145,7 +145,7 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     has_volume = bool(apps_of(planned.after)[name].volume)
     data_bytes = planned.data_bytes
     needs = find_app_needs(planned.after, name)
-    if planned.obstacle or needs.doubts or needs.missing_files or needs.external_volumes:
+    if planned.obstacle or needs.doubts or needs.missing_files or needs.external_volumes or needs.check_builds().refusals:
         yield f"Fix the errors, then run: picluster check. To remove the app instead: picluster services remove {name}"
     yield f"To deploy it, now and after each edit: {format_up_command(path)}"
     are_beside = [folder.origin.startswith(".") for folder in apps_of(planned.after)[name].data if folder.origin]

@@ -15,7 +15,10 @@ from picluster.core.model.containers import (
     Namespaces,
     Ulimit,
 )
+from picluster.inventory.apps import Weight
+from picluster.inventory.images.builds import is_built_image
 from picluster.runtime.places import GATEWAY, NAME_SERVER
+from picluster.services.containers.inventory import expand_image_reference
 from picluster.services.containers.limits import parse_megabytes
 from picluster.services.containers.option_reader import parse_tmpfs
 
@@ -71,11 +74,20 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         dns_options=_read_texts(section, "dns_opt"),
     )
     _note_differences(section, draft.container, stack)
+    _note_platform(section, draft.image, stack)
+
+
+def _note_platform(section: Section, image: str, stack: Stack) -> None:
+    """The Pis get an image for their own processor. Whether there is one is known if `up` builds it, or has found it."""
     platform = section.read_text("platform")
-    if platform and not ARM_PLATFORM.fullmatch(platform):
-        stack.notes.add_unsupported(
-            section.path_of("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64"
-        )
+    if not platform or ARM_PLATFORM.fullmatch(platform):
+        return
+    if is_built_image(image) or expand_image_reference(image) in stack.target.images:
+        fix = "The Pis run an image for their own processor"
+        stack.notes.add_difference(section.path_of("platform"), f"{platform} has no effect", fix)
+    else:
+        fix = "Use an image that is built for linux/arm64, and delete platform"
+        stack.notes.add_unsupported(section.path_of("platform"), f"a Pi cannot run {platform}", fix, Weight.MAY_NOT_WORK)
 
 
 def _note_differences(section: Section, container: Container, stack: Stack) -> None:

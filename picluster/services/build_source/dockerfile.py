@@ -89,13 +89,8 @@ class Dockerfile:
                 return None
             is_trigger = written.keyword == "ONBUILD" and written.rest
             instruction = Instruction(*split_flags(written.rest), written.line, ()) if is_trigger else written
-            if instruction.keyword in ("COPY", "ADD") and not instruction.read_flags("from"):
-                paths += instruction.list_words()[:-1]
-            for mount in instruction.list_mounts():
-                if mount["type"] == "bind" and "from" not in mount:
-                    paths.append(mount.get("source") or mount.get("src") or ".")
-        local_paths = [path for path in paths if not path.startswith("<<") and not REMOTE_SOURCE.match(path)]
-        return None if any(set(path) & set("$\"'\\") for path in local_paths) else tuple(dict.fromkeys(local_paths))
+            paths += list_read_paths(instruction)
+        return None if any(map(needs_expansion, paths)) else tuple(dict.fromkeys(paths))
 
     @contextmanager
     def blame(self, instruction: Instruction) -> Iterator[None]:
@@ -159,6 +154,20 @@ class Resolver:
             if platform not in ("", "linux") and self._architecture not in platform.split("/"):
                 problem = f"this stage is for {platform}, but the Pis need {self._architecture}"
                 raise _make_error(self._file.name, instruction.line, problem, "Delete --platform")
+
+
+def list_read_paths(instruction: Instruction) -> list[str]:
+    """Return the paths and patterns that it reads from the context, as they are written."""
+    is_copy = instruction.keyword in ("COPY", "ADD") and not instruction.read_flags("from")
+    paths = instruction.list_words()[:-1] if is_copy else []
+    for mount in instruction.list_mounts():
+        if mount["type"] == "bind" and "from" not in mount:
+            paths.append(mount.get("source") or mount.get("src") or ".")
+    return [path for path in paths if not path.startswith("<<") and not REMOTE_SOURCE.match(path)]
+
+
+def needs_expansion(word: str) -> bool:
+    return bool(set(word) & set("$\"'\\"))
 
 
 def read_base(instruction: Instruction) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import enum
 import hashlib
 import json
+import posixpath
 import re
 import stat
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,9 +18,10 @@ from dataclasses import field
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import join_first_few
-from picluster.errors import PiclusterError
+from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.images.builds import Build
-from picluster.services.build_source.dockerfile import Dockerfile
+from picluster.services.build_source.dockerfile import Dockerfile, Resolver, list_read_paths, needs_expansion
+from picluster.services.build_source.ignore_rules import WILDCARD
 from picluster.services.outgoing.private_files import Kind, describe_held_back
 
 BY_PRODUCTS = re.compile(r"(?:^|/)(\.git|__pycache__|\.DS_Store|Thumbs\.db)(?:/|$)")
@@ -76,6 +78,20 @@ class Source:
                 f"sent from {self.build.context}, as by Docker: {join_first_few(paths)} (to keep passwords out of the "
                 "image, use .dockerignore)"
             )
+
+
+def list_missing_paths(source: Source, platform: str) -> Iterator[Mistake]:
+    """Yield each plain path that the Dockerfile reads, and the context lacks. A pattern need not match anything."""
+    dockerfile = source.dockerfile
+    present = {"", *(entry.path for entry in source.entries)}
+    links = [entry.path for entry in source.entries if entry.kind is EntryKind.LINK]
+    for stage in Resolver(dockerfile, platform).list_needed_stages():
+        for instruction in dockerfile.stages[stage].instructions:
+            for word in (word for word in list_read_paths(instruction) if not needs_expansion(word)):
+                path = posixpath.normpath(f"/{word}").lstrip("/")
+                if not (path in present or WILDCARD.search(path) or any(path.startswith(f"{link}/") for link in links)):
+                    fix = "Create it, or correct this line. If it exists, take it out of .dockerignore"
+                    yield Mistake(dockerfile.name, instruction.line, "", f"the build's context has no {word}", fix)
 
 
 def compute_digest(build: Build, dockerfile: Dockerfile, entries: Sequence[Entry], *, has_modes: bool) -> str:

@@ -122,3 +122,58 @@ def test_a_long_chain_of_extends_is_no_loop(desk, capsys, length, code):
     desk.write({"news/links.yml": f"services:\n{links}  s{length}: {{image: a}}\n"})
     write_service(desk, "extends: {file: links.yml, service: s0}")
     assert (main(["check"]), "loop" in capsys.readouterr().err) == (code, False)
+
+
+def test_each_port_that_closes_is_named(desk, capsys):
+    verdict = add(write_service(desk, "image: a, ports: ['100.64.0.3:443:443', '100.64.0.3:8448:8448']"), capsys)[-1]
+    assert (verdict[0], "port 443" in verdict, "port 8448" in verdict) == ("✓", True, True)
+
+
+@pytest.mark.parametrize(
+    ("keys", "pinned", "mark"),
+    [("image: a", "", "!"), ("image: a", "docker.io/library/a", "✓"), ("build: .", "", "✓")],
+)
+def test_another_platform_is_a_doubt_until_the_image_is_known(desk, capsys, keys, pinned, mark):
+    write_service(desk, f"{keys}, ports: [80], platform: linux/amd64")
+    desk.write({"news/Dockerfile": "FROM scratch\n", "home.images.json": f'{{"{pinned}": "sha256:0"}}'})
+    lines = add(desk, capsys)
+    assert (lines[-1][0], "a Pi cannot run" in " ".join(lines)) == (mark, mark == "!")
+
+
+@pytest.mark.parametrize(
+    ("build", "dockerfile", "mark", "words"),
+    [
+        ("{}", "COPY site/ main.py /app/", "✓", ""),
+        ("{}", "COPY *.txt main.py /app/", "✓", ""),
+        ("{}", 'COPY ["./site/index.html", "/app/"]', "✓", ""),
+        ("{}", "COPY link/index.html /app/", "✓", ""),
+        ("{}", "ARG NAME=main.py\nCOPY $NAME /app/", "✓", ""),
+        ("{}", "ONBUILD COPY dist /app/", "✓", ""),
+        ("{}", "COPY dist /app/\nFROM scratch", "✓", ""),
+        ("{}", "COPY --from=busybox /bin /bin", "✓", ""),
+        ("{}", "RUN <<EOF\ntrue\nEOF", "✓", "but a Pi with Debian 12 cannot build it"),
+        ("{}", "COPY main.py dist/ /app/", "!", "Dockerfile:2: the build's context has no dist/"),
+        ("{}", "COPY ignored /app/", "!", "take it out of .dockerignore"),
+        ("{}", "RUN --mount=source=uv.lock,target=/uv.lock true", "!", "has no uv.lock"),
+        ("{}", "COPY --parents site /app/", "!", "does not support COPY --parents"),
+        ("{}", "FROM --platform=linux/amd64 scratch", "!", "the Pis need arm64"),
+        ("{}", "FROM $UNSET", "!", "is no image or stage"),
+        ("{target: development}", "", "!", 'no stage "development"'),
+        ("{secrets: [token]}", "", "!", "without its secret token"),
+    ],
+)
+def test_the_dockerfile_is_read(desk, capsys, build, dockerfile, mark, words):
+    write_service(desk, f"build: {build}, ports: [80]", "\nsecrets: {token: {environment: TOKEN}}")
+    files = {"Dockerfile": f"FROM scratch\n{dockerfile}\n", ".dockerignore": "ignored", "ignored": "", "main.py": ""}
+    desk.write({f"news/{name}": text for name, text in {**files, "site/index.html": ""}.items()})
+    (desk.folder / "news/link").symlink_to("site")
+    verdict = add(desk, capsys)[-1]
+    assert (verdict[0], words in verdict, verdict == PLAIN) == (mark, True, not words), verdict
+
+
+@pytest.mark.parametrize("verb", ["services run", "exec", "start", "logs", "ps", "update", "up --dry-run", "services kept"])
+@pytest.mark.parametrize(("part", "words"), [("migrate", "its profile tools is off"), ("idle", "0 replicas")])
+def test_a_service_that_is_not_on_the_pis_is_not_called_unknown(desk, capsys, verb, part, words):
+    write_service(desk, f"{WEB}}}, migrate: {{image: a, profiles: [tools]}}, idle: {{image: a, scale: 0")
+    assert main([*verb.split(), f"news/{part}", *["true"] * (verb == "exec")]) == 2
+    assert words in " ".join(capsys.readouterr().err.split())

@@ -214,7 +214,11 @@ def _choose_platform(build: Build, candidates: Mapping[str, Facts]) -> str:
 
 def require_features(source: Source, platform: str, podman_versions: Collection[str]) -> None:
     """Raise InventoryError unless one of these releases can build the Dockerfile. An empty one is not installed yet."""
+    from picluster.services.build_source.source import list_missing_paths  # noqa: PLC0415  most clusters build nothing
+
     source.dockerfile.list_base_images(platform)
+    if missing := list(list_missing_paths(source, platform)):
+        raise InventoryError(missing)
     lacks = [source.dockerfile.list_missing_features(version) if version else () for version in podman_versions]
     if all(lacks):
         raise InventoryError(min(lacks, key=len))
