@@ -112,6 +112,7 @@ COVERED = {
     "provision/test_upgrades": "provision/software services/updates volumes backup",
     "reach/test_undone_port": "services/witness services/updates",
     "reach/test_who_reaches_what": "runtime services/links apps/compose sites",
+    "reach/test_saved_firewall": "services/firewall",
     "reach/test_secrets": "apps/compose services/containers controller/plan",
     "reach/test_site_outage": "sites notifications",
     "reach/test_who_gets_in": "apps/recipes services/firewall monitoring/web sites",
