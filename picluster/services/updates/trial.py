@@ -19,6 +19,10 @@ FRESH_S = 2
 """How often a trial has a health check repeated, whatever its interval is."""
 NOTICING_S = 5
 """How long a program may take to end, after it did not reach its database."""
+ERROR_PAGE_S = 60
+"""How long a home page may answer with a server error that is no sign of a start, as while it waits for its database."""
+ERROR_PAGE_SHARE = 5
+"""It may take this part of a long `start_s`, so that the owner can give it more time."""
 
 
 @frozen_dataclass
@@ -65,6 +69,8 @@ class Trial:
     """The function that decides whether a late service gets as long again, from the seconds waited and the limit."""
     renew_result: Callable[[float], float] = lambda _most_age_s: 0.0
     """For a check that runs by itself: asks for a new result if the last one is older than this, and returns its age."""
+    has_error_page: Callable[[], bool] = lambda: False
+    """Whether its home page answers with such an error."""
     crashes_allowed: int = 0
     ending: str = ""
     """The note of an ending that is known already."""
@@ -80,6 +86,7 @@ class Trial:
     _active_s: float | None = None
     _extra_s: float = 0.0
     _silent_s: float | None = None
+    _error_page_s: float | None = None
 
     @property
     def has_begun(self) -> bool:
@@ -192,6 +199,8 @@ class Trial:
         `active_s`, when the unit became active.
         """
         service = self.service
+        if failure := self._judge_error_page(now_s, problem):
+            return failure
         if not problem:
             self.answers_s = now_s if self.answers_s is None else self.answers_s
             self._silent_s = None
@@ -206,6 +215,16 @@ class Trial:
         self._silent_s = now_s if self._silent_s is None else self._silent_s
         allowed_s = service.check.failures * service.check.every_s if service.check else service.start_s
         return f"stopped responding ({problem})" if now_s >= self._silent_s + allowed_s else ""
+
+    def _judge_error_page(self, now_s: float, problem: str) -> str:
+        """Visitors see these errors, so they are not waited for as long as a start."""
+        if not problem or any(now_s < need.ready_s for need in self.needs) or not self.has_error_page():
+            self._error_page_s = None
+            return ""
+        self._error_page_s = now_s if self._error_page_s is None else self._error_page_s
+        allowed_s = max(min(self.service.start_s, ERROR_PAGE_S), self.service.start_s // ERROR_PAGE_SHARE)
+        is_over = now_s >= self._error_page_s + allowed_s
+        return f"has answered only with errors for {allowed_s} s ({problem})" if is_over else ""
 
     def _check_deadline(self, waited_s: float, limit_s: int, template: str, detail: str = "") -> str:
         """Return a failure message made from `template` if the wait is over its limit; otherwise an empty string.

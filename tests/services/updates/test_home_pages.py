@@ -53,6 +53,15 @@ def test_a_page_that_worked_must_not_turn_into_a_server_error(pi_with, before, a
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("status", "start_s", "undone_s"), [(500, 300, 60), (500, 600, 120), (503, 300, 300)])
+def test_visitors_get_an_error_page_for_less_long_than_a_start_may_take(pi_with, status, start_s, undone_s):
+    pi = pi_with(without_check("wiki", 8001).replace("start_s = 15", f"start_s = {start_s}"))
+    pi.behaviours["wiki", "new"] = answering(status)
+    assert pi.update().verdict is Verdict.UNDONE
+    assert undone_s < pi.clock.passed_s < undone_s + 5
+
+
+@pytest.mark.slow
 def test_the_page_is_followed_to_another_port(pi_with):
     pi = pi_with(without_check("wiki", 8001))
     pi.behaviours["wiki", "new"] = answering(500, ports=[81])

@@ -147,18 +147,24 @@ def create_trials(
     problem, or an empty string if the check passes.
     """
 
-    def find_problem(service: Service, checks: Sequence[Check]) -> str:
-        return next(filter(None, (ask(service, check) for check in checks)), "")
+    def find_problem(service: Service, checks: Sequence[Check | None]) -> str:
+        return next(filter(None, (ask(service, check) for check in checks if check)), "")
 
-    def has_started(service: Service, port: Check | None, starting_pages: Sequence[Check]) -> bool:
-        return port is not None and not find_problem(service, [port, *starting_pages])
+    def has_started(service: Service, port: Check | None, page: Check | None, home: HomePage | None) -> bool:
+        starting = replace(home, only_if_starting=True) if home else None
+        return port is not None and not find_problem(service, [port, page, starting])
+
+    def has_error_page(service: Service, page: Check | None, home: HomePage | None) -> bool:
+        if home is None or not ask(service, home):
+            return False
+        return not find_problem(service, [page, replace(home, only_if_starting=True)])
 
     running_by_name = {service.name: service for service in (services if running is None else running)}
     trials: dict[str, Trial] = {}
     for service in map(apply_known_times, services):
         port = find_port_check(service)
-        pages = list(filter(None, (find_starting_page(service), choose_home_page(service, working_pages))))
-        starting_pages = [replace(page, only_if_starting=True) if isinstance(page, HomePage) else page for page in pages]
+        page = find_starting_page(service)
+        home = choose_home_page(service, working_pages)
         if has_port:
             check = service.check or (port if has_port(service) else None)
         else:
@@ -166,12 +172,13 @@ def create_trials(
         state = read_unit_state(service.unit)
         trials[service.unit] = Trial(
             service,
-            partial(find_problem, service, [check, *pages]) if check else None,
+            partial(find_problem, service, [check, page, home]) if check else None,
             service.watch_s if max_watch_s is None else min(max_watch_s, service.watch_s),
             state.invocation if restarts else "",
             [trial for trial in trials.values() if trial.service.name in service.after],
-            partial(progress.deserves_more_time, partial(has_started, service, port, starting_pages)),
+            partial(progress.deserves_more_time, partial(has_started, service, port, page, home)),
             partial(renew_health, service_of_unit(service.unit) or service.unit.removesuffix(".service")),
+            partial(has_error_page, service, page, home),
             ending=state.ending,
         )
     return trials
