@@ -156,6 +156,10 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             COPIED,
             [("update", 1), ("update", 1), ("rename_service", 0), ("up_on", 0), ("replace_node", 0)],
         ),
+        "the only voter's record is lost, and one replica is left": (
+            COPIED * 2,
+            [("surge", 2), ("recover", 2), ("new_card", 1), ("up",), ("new_card", 2)],
+        ),
         "a backup after a rollback": (COPIED, [("update", 0), ("rollback", 0), ("back_up",), ("surge", 1), ("die", 1)]),
     },
 )

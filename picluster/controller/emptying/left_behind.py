@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Collection, Iterator, Mapping
+from itertools import starmap
 
 from picluster.controller.edits.holdings import Holdings, collect_used_volumes
 from picluster.core.frozen import frozen_dataclass
@@ -13,6 +14,7 @@ from picluster.core.node_stores import BACKUPS, REPLICAS, StoreEntry
 from picluster.volumes.kept_descriptions import describe_piece
 from picluster.volumes.kept_requests import KeptPieces
 from picluster.volumes.rules.kept_names import TEMPORARY
+from picluster.volumes.rules.snapshots import is_before, turn_of
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
 
 
@@ -56,19 +58,26 @@ def _describe_volumes(departure: Departure) -> Iterator[str]:
     for volume in (volume for volume in _list_volumes(departure) if volume.name not in (*departure.moved, *departure.named)):
         if volume in own_volumes or volume.nodes == (departure.node,):
             yield f"{volume.name}: its volume {volume.path}, which has no replica"
-        elif volume.is_copied and _is_only_current_copy(departure, volume):
-            yield f"{volume.name}: its newest changes, since no Pi that responds has a current replica"
+        elif volume.is_copied and _has_newest_copy_alone(departure, volume):
+            yield f"{volume.name}: its newest changes, which no other Pi that responds has"
 
 
-def _is_only_current_copy(departure: Departure, volume: Volume) -> bool:
-    """A new card is named in the record like the old one, but has no copy."""
+def _has_newest_copy_alone(departure: Departure, volume: Volume) -> bool:
+    """The voters' record alone does not tell: it may be lost or outdated, and it names a new card like the old one."""
     records = [holdings.records[volume.name] for holdings in departure.holdings.values() if volume.name in holdings.records]
     current = max(records).current if records and max(records).had_data else ()
-    return departure.node in current and not any(
-        volume.name in holdings.copies or (volume.mirrored and volume.disk_on(name))  # only the card's mirrors are listed
+    positions = {
+        name: holdings.copies[volume.name].position if volume.name in holdings.copies else ""
         for name, holdings in departure.holdings.items()
-        if name in current and name != departure.node
-    )
+        if volume.name in holdings.copies or (volume.mirrored and volume.disk_on(name))  # no mirror on a disk is listed
+    }
+    own = positions.pop(departure.node, "")
+
+    def has_same_data(name: str, position: str) -> bool:
+        """A current replica may lack the last seconds, which the handover brings."""
+        return turn_of(position) >= turn_of(own) if name in current else bool(own) and not is_before(position, own)
+
+    return (bool(own) or departure.node in current) and not any(starmap(has_same_data, positions.items()))
 
 
 def _describe_unused_data(departure: Departure, now_s: float) -> Iterator[str]:
