@@ -97,6 +97,7 @@ class _Translator:
         self._arguments = {name: value for name, value in self._given.items() if PROXY_ARGUMENT.fullmatch(name)}
         self._undeclared: list[str] = []
         self._states: dict[int, _State] = {}
+        self._mounted_stages: set[int] = set()
         self._number = 0
 
     @property
@@ -104,7 +105,12 @@ class _Translator:
         return self._states[self._number]
 
     def run(self) -> Translation:
-        stages = [list(self._translate_stage(number)) for number in self._resolver.list_needed_stages()]
+        translated = {number: list(self._translate_stage(number)) for number in self._resolver.list_needed_stages()}
+        stages = []
+        for number, steps in translated.items():
+            stages.append(steps)
+            if number in self._mounted_stages:
+                stages.append([(f"FROM stage{number} AS mounted-stage{number}", steps[0][1])])
         settings: dict[str, object] = {
             "Env": [f"{name}={value}" for name, value in self._state.environment.items()],
             "ExposedPorts": {port: {} for port in self._state.ports} or None,
@@ -238,6 +244,10 @@ class _Translator:
             if "from" in mount:
                 mount["from"], state = self._look_up(written["from"])
                 inputs.append(state.inputs)
+                if isinstance(stage := self._resolver.resolve(written["from"], self._number), int):
+                    # If the last step of a stage is cached, Podman 4.3 mounts the state before it.
+                    self._mounted_stages.add(stage)
+                    mount["from"] = f"mounted-stage{stage}"
             elif mount["type"] == "bind":
                 inputs.append(self._hash_entries(mount.get("source", ".")))
             flags.append(_format_mount(mount, self._state.folder))

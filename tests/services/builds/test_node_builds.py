@@ -232,3 +232,12 @@ def test_a_mount_neither_deletes_from_the_image_nor_adds_to_it(node):
     built = node.build(f"FROM busybox:1\nWORKDIR /app\nCOPY lock .\nCOPY lock cache/\nRUN {mounts} cat /new/lock >copy\n")
     names = [name for name in node.read_files(built) if name.startswith(("app/", "new"))]
     assert sorted(names) == ["app/cache", "app/cache/lock", "app/copy", "app/lock"]
+
+
+@pytest.mark.slow
+@pytest.mark.needs(*NEEDS)
+def test_a_cached_stage_is_mounted_with_its_last_step(node):
+    tool = "FROM busybox:1 AS tool\nRUN echo old >/tool\nRUN echo new >/tool\n"
+    for name in ("first", "second"):
+        built = node.build(f"{tool}FROM busybox:1\nRUN --mount=from=tool,target=/mnt cat /mnt/tool >/{name}\n")
+        assert node.read_files(built)[name][1] == b"new\n"
