@@ -28,7 +28,8 @@ from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.console.copy_progress import CopyProgress
-from picluster.core.console.dialogue import show_progress
+from picluster.core.console.dialogue import show_progress, show_step
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Seed, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
@@ -123,11 +124,11 @@ class _Folder:
         if (needed_bytes := sum(listing.entries[path].size for path in status.missing)) > status.free_bytes:
             room = f"it needs {format_size(needed_bytes)}, but its volume only has room for {format_size(status.free_bytes)}"
             raise PiclusterError(f"{room}. {advise_on_room(self.volume)}")
-        show_progress(f"copying {self.title} ({format_size(needed_bytes)})")
         files = [(path, self.source.read_modified_time(path)) for path in paths]
         pieces = (piece for path in paths for piece in self.source.read_file(path, listing.entries[path]))
         contents = CopyProgress(needed_bytes).count_pieces(pieces)
-        self.status = send(shell, UploadFolder(self.volume, self.seed, self.archive_digest, listing, files, contents))
+        with show_step(f"copying {self.title} ({format_size(needed_bytes)})"):
+            self.status = send(shell, UploadFolder(self.volume, self.seed, self.archive_digest, listing, files, contents))
         self.is_sent = True
 
     def describe(self, *, is_new: bool) -> Iterator[str]:
@@ -140,9 +141,10 @@ class _Folder:
             databases = sorted(listing.find_databases())
             including = f", with the database {name_files(self.seed.source, databases)}" if databases else ""
             yield f"{self.title} ({format_size(listing.size_bytes)}) is copied to its volume before the start{including}"
-        elif sent_bytes := sum(listing.entries[path].size for path in status.missing):
-            restart = "" if self.is_edited else ", so the app restarts"
-            yield f"{format_size(sent_bytes)} of {self.title} are copied to its volume{restart}"
+        elif not self.is_edited:
+            yield f"{self.title} is outdated in its volume, so the app gets your files and restarts"
+        elif (sent_bytes := sum(listing.entries[path].size for path in status.missing)) >= MEGABYTE:
+            yield f"{format_size(sent_bytes)} of {self.title} are copied to its volume"
         if status.deleted_bytes > MOST_DELETED_BYTES:
             amount = format_size(status.deleted_bytes)
             yield f"you have deleted {amount} from {self.title}. On the Pis, these files are set aside"
@@ -242,7 +244,8 @@ class FolderDelivery:
         for folders in by_volume.values():
             try:
                 if due := [folder for folder in folders if self._is_due(folder, cluster)]:
-                    troubles += self._deliver_in_a_stop(due, cluster)
+                    with show_step(f"bringing {due[0].title} to its volume"):
+                        troubles += self._deliver_in_a_stop(due, cluster)
             except PiclusterError as error:
                 troubles.append(_describe_failure(folders[0], error))
         return troubles
