@@ -265,7 +265,8 @@ def test_the_plan_is_silent_about_a_pi_whose_data_others_have_unless_that_is_unk
     home.pi1.at(f"{STATE}-containers/shop-web/cache").mkdir(parents=True)
     inventory = load(HEAD + APP.format("shop", REPLICATED) + '[backup]\nto = "pi1"\n', "home.toml")
     assert "cannot be listed" in "".join(PLANS[verb](home.pool, inventory)), "the replica is not mounted"
-    home.pi1.put(f"{STATE}-volumes/shop/turn", "2")
+    for pi in (home.pi1, home.pi2):
+        pi.put(f"{STATE}-volumes/shop/turn", "2")
     assert PLANS[verb](home.pool, inventory) == []
     home.pi1.talk = lambda *_: [{"kind": "failed", "error": "its card cannot be read"}]
     assert "cannot be asked" in "".join(PLANS[verb](home.pool, inventory))
