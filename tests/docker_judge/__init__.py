@@ -8,5 +8,11 @@
 
 `tests/machines/apps/test_as_under_docker.py` has Pis play the story, and asks Docker again in the release check.
 
-Not covered: Podman 4.3, a volume on NFS or SMB, and memory limits where the lab has no control group for them.
+For apps that are built from source, by `tests/machines/builds`:
+
+    dockerfile_parts.py     pieces of Dockerfiles, each with something to edit
+    projects.py             projects that are made of them by chance, and their edits
+    built_images.py         builds one with Docker and as a Pi does, and compares the images
+
+Not covered by the story: Podman 4.3, a volume on NFS or SMB, and memory limits where the lab has no control group for them.
 """

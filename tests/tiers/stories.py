@@ -40,6 +40,7 @@ COVERED = {
     "apps/test_what_up_says": "controller/plan services/install services/containers services/updates",
     "apps/test_zoo": "apps/compose services/containers services/sections services/rehearsals",
     "builds/test_as_with_docker": "services/builds services/build_source",
+    "builds/test_edits_as_with_docker": "services/builds services/build_source",
     "builds/test_own_code": "services/builds services/build_source",
     "cards/test_cuts_in_commands": "provision/remote services/updates",
     "cards/test_damaged_cards": "services/card provision/remote/card",
