@@ -1,8 +1,10 @@
 """Marked values under random names reach their containers, and nothing that an ordinary user or a reader of output sees."""
 
+import gzip
 import json
 import re
 import secrets
+import shutil
 import threading
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -142,3 +144,100 @@ def test_marked_secrets_reach_their_containers_and_nothing_else(stage):
     leaks += [f"pi3, as root: {file}" for file in search(stage, "pi3", "root")]
     assert not leaks, "\n".join(leaks)
     assert any("/var/lib/picluster/mounts/" in file for file in search(stage, "pi2", "root")), "the search works"
+
+
+SHOP = """services:
+  web:
+    build: {context: .., dockerfile: shop/Dockerfile, secrets: [token]}
+    restart: always
+    command: [idle]
+    secrets: [mail]
+    volumes: ["..:/mounted", "./data:/data"]
+secrets:
+  token: {environment: TOKEN}
+  mail: {file: ./mail.txt}
+"""
+DOCKERFILE = f"""FROM 127.0.0.1:{PORT}/plain:1
+RUN --mount=type=secret,id=token test -s /run/secrets/token
+COPY . /built
+"""
+PLANTED = {
+    "shop/Dockerfile": DOCKERFILE,
+    "shop/data/page": "welcome",
+    "shop/.env": f"TOKEN={MARK}-token\n",
+    "shop/mail.txt": f"{MARK}-declared\n",
+    "shop/plain.env": f"COLOUR={MARK}-plain\n",
+    "home.toml.old": f"# {MARK}-inventory\n",
+    "home.secrets/wifi": f"{MARK}-cluster\n",
+}
+STORES = "/var/lib/containers /var/lib/picluster* /srv /var/tmp /tmp"
+
+
+def search_stores(stage, name):
+    """Return each file of a Pi's images, volumes and caches that has a mark or a line of the login key, with what it has."""
+    key = (stage.desk / "home.secrets/controller").read_text().splitlines()[4]
+    script = f"""find {STORES} -type f -size -2048k -print0 2>/dev/null |
+        xargs -0 grep -aoHs -e '[{MARK[0]}]{MARK[1:]}-[a-z]*' -e '{key[:-1]}[{key[-1]}]' | sort -u"""
+    return [f"{name}:{line}" for line in stage.pi(name).run("sh", "-c", script).splitlines()]
+
+
+def search_cache(stage):
+    """The same for this computer's cache, which has the layers of images."""
+    found = []
+    for file in (file for file in (stage.desk / ".cache").rglob("*") if file.is_file()):
+        content = file.read_bytes()
+        content = gzip.decompress(content) if content.startswith(b"\x1f\x8b") else content
+        found += [f"{file}:{mark.decode()}" for mark in re.findall(rf"{MARK}-[a-z]+".encode(), content)]
+    return found
+
+
+def search_everywhere(stage):
+    return [*(line for name in stage.names for line in search_stores(stage, name)), *search_cache(stage)]
+
+
+@fresh(3, powered=False, prepared=True, most_s=1_200.0)
+def test_marked_files_are_in_no_image_volume_or_cache(stage):
+    """The app builds from the cluster's folder, and mounts it. A plain file of variables shows that the search works.
+
+    tests/services/outgoing has the migration, which needs no Pi.
+    """
+    owner, registry = add(stage, shop=SHOP)
+    for name, text in PLANTED.items():
+        (stage.desk / name).parent.mkdir(exist_ok=True)
+        (stage.desk / name).write_text(text)
+    shutil.copytree(stage.desk / "home.secrets", stage.desk / "keys of last year")
+    shutil.copy(stage.desk / "home.secrets/controller", stage.desk / "shop/data/id_pi")
+
+    def has_arrived(folder):
+        return f"{MARK}-plain" in owner.asks(f"exec -T shop cat {folder}/shop/plain.env", 0)
+
+    with serving(registry, stage.world.controller), logs_after_a_failure(stage):
+        assert "shop/.env" in owner.asks("up --yes --no-rehearsal", 0, most_s=600.0)
+        assert has_arrived("/built")
+        assert has_arrived("/mounted")
+        assert f"{MARK}-declared" in owner.asks("exec -T shop cat /run/secrets/mail", 0)
+        owner.asks("cp . shop:/data/copied", 0)
+        assert has_arrived("/data/copied")
+        assert "no app may get" in " ".join(owner.asks("cp home.secrets shop:/data").split())
+        assert "home.secrets" in owner.asks("services copy shop --stopped --yes", 0, most_s=300.0)
+
+        old_machine = stage.pi("pi3").host_path_of("/home/pi/old")
+        shutil.copytree(stage.desk, old_machine, ignore=shutil.ignore_patterns(".cache", "*.img"))
+        (old_machine / "shop/data/page").write_text("from the old machine")
+        stage.pi("pi3").run("chown", "-R", "pi:pi", "/home/pi/old")
+        owner.asks("services copy shop --from pi3:/home/pi/old/shop --stopped --yes", 0, most_s=300.0)
+        assert "from the old machine" in owner.asks("exec -T shop cat /data/page", 0)
+        found = search_everywhere(stage)
+        print(*found, sep="\n")
+
+        owner.asks("services remove shop --yes", 0)
+        owner.asks("up --yes", 0, most_s=300.0)
+        owner.asks("services remove shop --delete-data --yes", 0, most_s=300.0)
+        left = search_everywhere(stage)
+
+    plain = [line for line in found if line.endswith("-plain")]
+    mounted_secrets = [line for line in found if re.match(r"pi[12]:/var/lib/picluster/mounts/.*-declared$", line)]
+    leaks = sorted(set(found) - {*plain, *mounted_secrets})
+    assert not leaks + left, "\n".join(("leaks:", *leaks, "after the removal:", *left))
+    for store in ("/picluster-build/", "/var/lib/containers/storage/", "/var/lib/picluster-volumes/"):
+        assert any(store in line for line in plain), f"the search works in {store}"
