@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, cast
 
+from picluster.core.frozen import replace
 from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, Inventory
 from picluster.core.model.serialization import to_plain
 from picluster.features import load_feature_parts
@@ -17,7 +18,7 @@ def export_inventory_json(inventory: Inventory) -> str:
     `interface` of an address is always a name. If each node finds its own interface, `finds_interface` is true, and the name
     is `FORMER_INTERFACE`. A service's `volumes` are those that it mounts.
     """
-    document = cast("Any", to_plain(inventory))
+    document = cast("Any", to_plain(replace(inventory, settings=())))
     del document["settings"]
     for part in load_feature_parts("inventory", Section):
         if part.kind is not None and (part.read is not None or part.complete is not None):
