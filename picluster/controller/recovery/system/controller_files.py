@@ -75,7 +75,8 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
     known_files = {folder / name for name in files}
     for marker in [name for name in files if name.name == NOT_BROUGHT]:
         # A clone has the whole folder. Stray files beside the inventory do not make one.
-        is_clone = any((folder / name).exists() for name in files if name != marker and name.is_relative_to(marker.parent))
+        siblings = [name for name in files if name != marker and name.is_relative_to(marker.parent)]
+        is_clone = not siblings or any((folder / name).exists() for name in siblings)
         if is_clone and has_other_files(folder / marker.parent, known_files):
             del files[marker]
     replaceable = _read_archive(earlier_archive) if earlier_archive else {}
