@@ -9,7 +9,6 @@ from pathlib import Path
 
 from picluster.agent.install.agent import CONFIGURATION, INVENTORY
 from picluster.backup.secrets import SHEET_DUE_TEXT
-from picluster.backup.system.password import generate_backup_password
 from picluster.controller.cluster.commands.final_plan import apply_final_plan, find_applied_settings, is_complete
 from picluster.controller.commands.generated_secrets import record_that_cluster_had_data
 from picluster.controller.edits.folder_needs import knows_of_data
@@ -164,6 +163,8 @@ def _fetch_folder(pool: NodePool, inventory: Inventory, path: Path) -> tuple[dic
 
 def _write_secrets(path: Path, folder: RebuiltFolder, nodes: Mapping[str, Holdings]) -> None:
     """The backups keep the first word of their password. The second one is new, so there has to be a new sheet."""
+    from picluster.backup.system.password import generate_backup_password  # noqa: PLC0415  it is slow to load
+
     directory = locate_secrets(path)
     inventory = load_installed(folder.inventory_text)
     secrets = dict(folder.secrets)
