@@ -48,8 +48,18 @@ TARGETS = {
     ),
     "builds": Target(
         "services/build_source/source.py services/builds/commands/review.py services/builds/commands/build_run.py "
-        "services/builds/system/limits.py",
+        "services/builds/system/limits.py services/build_source/translation.py",
         "services/build_source services/builds",
+    ),
+    "deliveries": Target("services/mounted_folders/commands/delivery.py", "services/mounted_folders"),
+    "stores": Target("core/node_stores.py controller/emptying/left_behind.py", "controller/test_node_stores.py"),
+    "standalone-layers": Target(
+        "services/layers/standalone.py runtime/system/layers/standalone.py runtime/system/runs.py",
+        "services/layers/test_standalone.py runtime/test_standalone_layers.py runtime/test_leftovers.py",
+    ),
+    "undoing": Target(
+        "services/health/home_pages.py core/model/present_addresses.py",
+        "services/updates/test_home_pages.py services/updates/test_new_address.py",
     ),
     "swaps": Target(
         "controller/emptying/plan.py controller/protection/costs.py backup/relocation.py",
