@@ -75,6 +75,7 @@ OTHERS = {
     "lights/board_glyphs": {"rich"},
     "lights/lamp_glyphs": {"rich"},
     "apps/missing_files": {"pathlib"},
+    "apps/moves/folder_routes": {"pathlib"},
     "apps/compose/project": {"os", "pathlib"},
     "services/containers/image_choice": {"pathlib", "threading", "time"},
     "monitoring/history": {"time"},
@@ -208,6 +209,7 @@ def test_one_module_enters_containers() -> None:
         "runtime/system/hook.py",  # it creates the working directory before the container exists
         "runtime/systemd/picluster-check-loop",  # the same
         "runtime/system/mounts/database_logs.py",  # it confines SQLite to a folder, within the container's unit
+        "services/builds/system/mount_targets.py",  # it tidies a build's step, which belongs to no app
         "apps/moves/proof/observation_script.py",  # it only reads, also on machines without picluster
     }
 
