@@ -27,7 +27,7 @@ def as_json(facts: Facts) -> Any:
     fields = dataclasses.asdict(facts)
     for file in fields["files"].values():
         file["content"] = None if file["content"] is None else base64.b64encode(file["content"]).decode()
-    fields |= {name: sorted(fields[name]) for name in ("blobs", "damaged", "devices")}
+    fields |= {name: sorted(fields[name]) for name in ("blobs", "damaged", "devices", "build_contexts")}
     return json.loads(json.dumps(fields))
 
 
@@ -49,6 +49,7 @@ def test_all_of_it_arrives() -> None:
         space={"/srv": 4},
         stamps={"ssh.service": ""},
         blobs=frozenset({"aa", "bb"}),
+        build_contexts=frozenset({"cc"}),
         links={"/a": "b"},
         groups={"pi": ("gpio", "pi")},
     )

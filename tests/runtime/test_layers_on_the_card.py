@@ -62,7 +62,7 @@ def test_the_layer_is_offered_for_deletion_only_when_no_unit_uses_it(app):
         app.run("echo mine >/note")
         unit = app.podman.script.write("etc/systemd/system/container-app.service", '["layer", "/v/./_layers/app", ""]')
         assert list_kept(app)[1] == []
-        unit.write_text('["layer", "", ""]')
+        unit.write_text('StandardInputText=["layer", "", ""]')
         assert [Path(piece["files"]) for piece in list_kept(app)[1]] == [locate_card(app) / "current/files"]
 
 

@@ -48,10 +48,12 @@ def test_one_failure_is_none_and_a_row_of_them_is():
 
 
 @pytest.mark.parametrize("problem", ["", "no answer"])
-def test_an_answer_of_an_app_is_marked_for_the_runtime(tmp_path, problem):
+def test_an_answer_of_a_container_is_marked_for_the_runtime(tmp_path, problem):
     watch = agent(ServiceState.RUNNING, [])
-    check_services([replace(DNS, app="dns")], lambda _check: watch.end() or problem, watch, run_dir=tmp_path)
-    assert [file.name for file in tmp_path.iterdir()] == ["answered.dns"] * (not problem)
+    check_services(
+        [replace(DNS, container=Container("dns:1"))], lambda _check: watch.end() or problem, watch, run_dir=tmp_path
+    )
+    assert [file.name for file in tmp_path.iterdir()] == ["unanswered.dns" if problem else "answered.dns"]
 
 
 def test_a_port_that_is_reserved_before_its_rules_are_there_causes_no_restart(monkeypatch):

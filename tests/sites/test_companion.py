@@ -37,7 +37,7 @@ class Companion:
         inventory = load(INVENTORY + NODES, "home.toml")
         place = NodeSettings(inventory.nodes[0], inventory, directory / "home.toml", directory, Mode.KERNEL)
         self.watch = AgentClient(self._ask, lambda _request: iter(()))
-        part, *_others = PART.threads(place, self.watch)
+        part = next(part for part in PART.threads(place, self.watch) if part.name == "sites")
         self.thread = threading.Thread(target=part.work)
         self.thread.start()
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 import yaml
 
-from picluster.apps.compose.service import UNNEEDED_KEYS, UNSUPPORTED_KEYS
+from picluster.apps.compose.service import UNSUPPORTED_KEYS
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.files import read_for_nodes
@@ -53,7 +53,7 @@ KEYS = (
         *VALUES,
         *UNSUPPORTED_KEYS,
         *("logging", "log_driver", "log_opt"),
-        *UNNEEDED_KEYS,
+        *("expose", "pull_policy", "pull_refresh_after", "attach", "develop", "links", "profiles", "device_cgroup_rules"),
     ),
 )
 WORDS = (

@@ -35,7 +35,7 @@ def migration(tmp_path, monkeypatch):
     monkeypatch.setattr(move_in, "read_for_nodes", lambda _path: (None, ""))
     group = SimpleNamespace(
         host=DockerHost("old", ()),
-        session=SimpleNamespace(path=None),
+        session=SimpleNamespace(path=desk.path),
         pis=SimpleNamespace(work_in_volume=lambda _volume, work: work(Node()) or "pi2", volumes=[volume]),
     )
     folders = move_in._IncomingFolders(group, {volume: [FolderPair("data", str(tmp_path / "old"))]}, {})

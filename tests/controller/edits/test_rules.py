@@ -469,8 +469,14 @@ def test_which_edits_are_judged_and_which_only_up_may_send(edit, is_judged, only
     {
         "nothing": (Edit(COPIED), set()),
         "the path": (Edit(COPIED, path="/srv/new"), {"/srv/data", "/srv/new", LIVE}),
-        "a folder": (Edit(COPIED, folder="/b"), {"/srv/data/b"}),
-        "both": (Edit(COPIED, path="/srv/new", folder="/b"), {"/srv/data", "/srv/data/b", "/srv/new", LIVE}),
+        "a folder": (
+            Edit(COPIED, folder="/b"),
+            {"/srv/data", "/srv/data/b", "/srv/data/_layers/app", f"{LIVE}/_layers/app"},
+        ),
+        "both": (
+            Edit(COPIED, path="/srv/new", folder="/b"),
+            {"/srv/data", "/srv/data/b", "/srv/new", LIVE, "/srv/new/_layers/app", f"{LIVE}/_layers/app"},
+        ),
         "a volume returns": (
             Edit(COPIED, path="/srv/new").given(everywhere=REMOVED),
             {"/srv/data", "/srv/new", LIVE, "/var/lib/picluster-containers/app/data"},

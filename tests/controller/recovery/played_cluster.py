@@ -171,7 +171,7 @@ class PlayedCluster(Agents):
     # The logins.
 
     def _open_session(self, path, inventory, _watcher):
-        secrets = SimpleNamespace(read_cluster_key=lambda: b"key")
+        secrets = SimpleNamespace(read_cluster_key=lambda: b"key", directory=path.with_suffix(".secrets"))
         return nullcontext(Session(path, inventory, secrets, self, QuietWatcher(inventory.nodes)))
 
     def run_on_each(self, nodes, task, *_limits, **_options):

@@ -33,6 +33,7 @@ def service(line, folders=(), **keys):
     volumes = "".join(f'[volumes.v{at}]\nnodes = ["pi1"]\npath = "{path}"\n' for at, (path, _) in enumerate(folders))
     mounts = [f"v{at}{rest}" for at, (_, rest) in enumerate(folders)]
     keys = {"image": "app:1", "address": "web", "volumes": mounts, "command": ["sh", "-c", line], **keys}
+    keys["options"] = [*keys.get("options", ()), "--rm"]  # the tests share a node, and must not share a layer
     return f"{volumes}[services.app]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in keys.items())
 
 

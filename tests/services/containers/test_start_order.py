@@ -15,7 +15,7 @@ pytestmark = pytest.mark.needs(
     "root", "podman", "crun", "unshare", "systemd-analyze", "/var/lib/dpkg/info/busybox-static.list"
 )
 
-APP = '[services.app]\nimage = "app:1"\naddress = "web"\noptions = ["--network=none"]\n'
+APP = '[services.app]\nimage = "app:1"\naddress = "web"\noptions = ["--network=none", "--rm"]\n'
 
 
 @pytest.fixture(scope="module")

@@ -191,7 +191,7 @@ def test_the_owner_s_values_stand_in_if_no_pi_has_any_and_a_placeholder_is_never
     assert plan_updates(Edition(example.path, installed), example.nodes) == ()
     example.edit("home.toml", "TWICE = ", "THRICE = ")
     example.edit("home.toml", "LINES = ", "OTHER = ")
-    with pytest.raises(InventoryError, match="turn on a Pi"):
+    with pytest.raises(InventoryError, match="turn on the service's Pis"):
         Edition(example.path, installed)
 
 

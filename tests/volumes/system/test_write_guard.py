@@ -139,7 +139,7 @@ def test_an_edit_brings_the_data_into_the_folder(pi):
 
 def test_a_purge_deletes_a_folder_that_a_killed_replicator_has_left(pi):
     pi.use_and_close()
-    delete_volume.serve(None, pi.node, {"name": "gone", "disk": "", "folder": "/srv/diary"})
+    delete_volume.serve(None, pi.node, {"name": "gone", "disk": "", "folder": "/srv/diary", "containers": []})
     assert not pi.folder.exists()
 
 
