@@ -13,7 +13,7 @@ from tests.docker_judge.docker import DOCKER, docker_machine
 from tests.docker_judge.projects import deal_projects, list_versions
 from tests.services.builds.local_node import NEEDS, local_node, make_root_system
 
-pytestmark = [pytest.mark.machine, pytest.mark.needs(*NEEDS)]
+pytestmark = [pytest.mark.machine, pytest.mark.rare, pytest.mark.needs(*NEEDS)]
 SEED = int(os.environ.get("PICLUSTER_SEED") or random.SystemRandom().randrange(1_000_000))
 CHANCE = random.Random(SEED)
 HISTORIES = [list_versions(project, CHANCE) for project in [*deal_projects(CHANCE)]]
