@@ -28,6 +28,7 @@ COVERED = {
     "apps/test_links": "services/links apps/links runtime",
     "apps/test_logs_and_timers": "services/logs services/timers services/install",
     "apps/test_many_apps": "agent/hosting services/daemon services/rules volumes/daemon",
+    "apps/test_mounted_folders": "services/mounted_folders runtime",
     "apps/test_new_settings": "services/updates controller/plan",
     "apps/test_older_copy": "core/conditions services/commands volumes/daemon",
     "apps/test_writers_in_a_pause": "services/system services/files services/timers services/card backup/system",
