@@ -13,6 +13,7 @@ For apps that are built from source, by `tests/machines/builds`:
     dockerfile_parts.py     pieces of Dockerfiles, each with something to edit
     projects.py             projects that are made of them by chance, and their edits
     built_images.py         builds one with Docker and as a Pi does, and compares the images
+    deployments.py          two apps, and a history of edits that is deployed to running containers
 
 Not covered by the story: Podman 4.3, a volume on NFS or SMB, and memory limits where the lab has no control group for them.
 """

@@ -41,6 +41,7 @@ COVERED = {
     "apps/test_what_up_says": "controller/plan services/install services/containers services/updates",
     "apps/test_zoo": "apps/compose services/containers services/sections services/rehearsals",
     "builds/test_as_with_docker": "services/builds services/build_source",
+    "builds/test_deployments_as_with_docker": "services/builds services/updates services/install runtime",
     "builds/test_edits_as_with_docker": "services/builds services/build_source",
     "builds/test_own_code": "services/builds services/build_source",
     "cards/test_cuts_in_commands": "provision/remote services/updates",
