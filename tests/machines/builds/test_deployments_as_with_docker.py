@@ -75,6 +75,7 @@ def list_wrong_pages(stage, version, number, pages):
                 yield f"{app} also answers at {other}"
 
 
+@pytest.mark.rare
 @fresh(3, powered=False, prepared=True, hardware=Hardware(debian=13, releases={"pi1": 12}), most_s=1_800.0)
 def test_visitors_get_what_was_deployed_or_the_version_before(stage):
     versions = [Version(), *make_history(random.Random(SEED))]
