@@ -185,9 +185,9 @@ MOUNTS = {
         arguments={"TOOL": "@"},
     ),
     "writable mount": part(
-        "RUN --mount=type=bind,source=work,target=/work,rw=true echo more >>/work/a && cat /work/a >/out/work",
-        "COPY work /out/work-after",
-        files={"work/a": "@"},
+        "RUN --mount=type=bind,source=draft,target=/draft,rw=true echo more >>/draft/a && cat /draft/a >/out/draft",
+        "COPY draft /out/draft-after",
+        files={"draft/a": "@"},
         refused_on=(12,),
     ),
     "mount with variables": part(
