@@ -1,5 +1,6 @@
 """Ports at a container's own address, its check from inside, shares, and a network that two containers use."""
 
+import json
 import os
 import signal
 import subprocess
@@ -102,10 +103,9 @@ def test_a_container_starts_only_if_its_share_is_mounted(path, code, tmp_path):
     script = StepScript(tmp_path)
     script.stand_in("podman")
     unit = script.redirect(unit_of(f'{APP}shares = ["{path}"]', "id")).replace("/usr/bin/podman", "podman")
-    done = subprocess.run(
-        words(unit, "ExecStart"), input=input_of(unit), capture_output=True, text=True, check=False, timeout=60
-    )
-    assert (done.returncode, path in done.stdout, bool(script.take_calls())) == (code, bool(code), not code)
+    settings = json.dumps(json.loads(input_of(unit)) | {"layer": None})  # only root could mount it
+    done = subprocess.run(words(unit, "ExecStart"), input=settings, capture_output=True, text=True, check=False, timeout=60)
+    assert (done.returncode, path in done.stdout, bool(script.take_calls())) == (code, bool(code), not code), done.stderr
 
 
 def test_a_new_check_inside_fails_only_once_the_unit_runs_it(tmp_path):
