@@ -6,8 +6,9 @@ import dataclasses
 import ipaddress
 import json
 import types
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, cast, get_args, get_origin, get_type_hints
+from typing import Any, Literal, NamedTuple, cast, get_args, get_origin, get_type_hints
 
 import pytest
 from hypothesis import given, settings
@@ -77,5 +78,41 @@ def test_what_does_not_fit_is_refused(words: Any) -> None:
 
 def test_an_unknown_word_for_an_enum_is_refused() -> None:
     assert from_plain(Health, "down") is Health.DOWN
-    with pytest.raises(ValueError, match="is not a valid Health"):
+    with pytest.raises(ValueError, match="expected a valid Health"):
         from_plain(Health, "splendid")
+
+
+class Pair(NamedTuple):
+    name: str
+    content: bytes
+
+
+@dataclasses.dataclass
+class Nested:
+    pairs: Mapping[str, Sequence[Pair]]
+    names: frozenset[str]
+    state: Literal["on", "off"]
+    move: MoveView | None
+
+
+NESTED = Nested({"a": (Pair("b", b"\0\xff"),)}, frozenset("xy"), "on", MoveView(**MOVE))
+
+
+def test_bytes_mappings_sets_and_named_tuples_survive() -> None:
+    assert from_plain(Nested, json.loads(json.dumps(to_plain(NESTED)))) == NESTED
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"pairs": {"secret": [["b", "secret!"]]}}, "pairs is str, expected base64"),
+        ({"pairs": {"secret": [["secret"]]}}, "pairs is list, expected 2 items"),
+        ({"names": "secret"}, "names is str, expected list"),
+        ({"state": "secret"}, "state is str, expected one of on, off"),
+        ({"move": {**MOVE, "ago_s": "secret"}}, "move.ago_s is str, expected float"),
+    ],
+)
+def test_an_error_names_the_place_and_no_value(change, message) -> None:
+    with pytest.raises(TypeError) as error:
+        from_plain(Nested, to_plain(NESTED) | change)
+    assert str(error.value) == message
