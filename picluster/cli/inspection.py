@@ -68,7 +68,7 @@ def _list_updates() -> int:
 
     context = step_context.StepContext(node.Node(), lambda _line: None, lambda _line: None, lambda: False)
     try:
-        with lock.lock_node(context.node, {"who": "system-update"}):
+        with lock.lock_node(context.node, "system-update"):
             print(json.dumps(updates.list_updates(context)))
     except (failure.Failure, failure.Busy, OSError):
         return EXIT_NO_PERMISSION

@@ -1,7 +1,4 @@
-"""Parses the kernel's table of mounts (man 5 proc_pid_mountinfo).
-
-`picluster.provision.remote` uses this too, so it has to run on Python 3.9.
-"""
+"""Parses the kernel's table of mounts (man 5 proc_pid_mountinfo)."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ import sys
 import tomllib
 from pathlib import Path
 
-from tests.portable.node_modules import LEFT_OUT
+from tests.portable.node_modules import CALLED_ON_NODES, LEFT_OUT
 
 ROOT = Path(__file__).parents[2]
 
@@ -15,7 +15,10 @@ def start(platform):
     """With the project's settings. Each platform has its own cache, so they run side by side."""
     cache = ROOT / ".mypy_cache" / platform
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["mypy"]
-    left_out = {"module": [f"picluster.{pattern}" for pattern in LEFT_OUT[platform]], "ignore_errors": True}
+    left_out = {
+        "module": [f"picluster.{pattern}" for pattern in (*LEFT_OUT[platform], CALLED_ON_NODES)],
+        "ignore_errors": True,
+    }
     overrides = [*settings.pop("overrides"), left_out]
     settings |= {"packages": ["picluster"], "platform": platform, "cache_dir": str(cache)}
     tables = [("[tool.mypy]", settings), *(("[[tool.mypy.overrides]]", one) for one in overrides)]

@@ -23,14 +23,6 @@ PARTS = ("inventory", "install", "checks", "evidence")
 """The parts of features that the controller loads by name."""
 
 
-IMPORTABLE = (
-    "picluster.provision.remote.marks",
-    "picluster.provision.remote.edits",
-    "picluster.provision.remote.edits.caches",
-)
-"""Among the modules for nodes. What these import is checked too."""
-
-
 @cache
 def imports(module):
     """Those at its top level and outside of an `if`, with its package; and those inside its functions."""
@@ -54,7 +46,7 @@ def forbidden_imports(roots, platform):
         module = waiting.pop(0)
         at_once, later = imports(module)
         for name in (*at_once, *(name for name in later if name in FILES and not is_left_out(name, platform))):
-            if name in LACKING[platform] or (name in FILES and name not in IMPORTABLE and is_left_out(name, platform)):
+            if name in LACKING[platform] or (name in FILES and is_left_out(name, platform)):
                 yield " > ".join([*chains[module], name])
             elif name in FILES and name not in chains:
                 chains[name] = [*chains[module], name]

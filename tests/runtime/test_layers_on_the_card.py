@@ -1,11 +1,10 @@
 """A container whose volume cannot hold a layer keeps its files on the card. These use the real Podman and overlays."""
 
 from pathlib import Path
-from types import SimpleNamespace
 
 from picluster.core.conditions.reasons import Code
-from picluster.provision.remote.edits import fresh_layer
-from picluster.runtime.layer_places import FRESH_REQUESTS, SET_ASIDE
+from picluster.runtime.layer_places import SET_ASIDE
+from picluster.services.layers.remote.fresh_layers import LayerPlace, measure_layer
 from tests.runtime.test_fresh_layers import app, list_kept, mounted, pytestmark, read_note, request  # noqa: F401
 
 # ruff: noqa: F811
@@ -69,11 +68,8 @@ def test_the_layer_is_offered_for_deletion_only_when_no_unit_uses_it(app):
 def test_the_owner_can_measure_and_replace_the_layer(app):
     with unsuitable(app):
         app.run("head -c 1000000 /dev/zero >/note")
-        sizes = []
-        wish = {"step": "measure", "request": f"{FRESH_REQUESTS}/app", "volume": "/volume", "layer": "/_layers/app/current"}
-        channel = SimpleNamespace(send=lambda _kind, **answer: sizes.append(answer["bytes"]))
-        fresh_layer.serve(channel, list_kept(app)[0], {**wish, "is_copied": False})
-        assert sizes[0] >= 1_000_000
+        place = LayerPlace("app", "/volume", "/_layers/app/current", is_copied=False)
+        assert measure_layer(list_kept(app)[0], place).bytes >= 1_000_000
         request(app)
         app.run("test ! -e /note")
         assert len(list(locate_card(app).glob("aside-*/files/note"))) == 1

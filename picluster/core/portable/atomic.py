@@ -3,7 +3,7 @@
 The content goes into a draft beside the file. With `durable`, the draft is synced before it gets the name, and the directory
 afterwards, so that this also holds after a power cut (man 2 fsync). All functions raise OSError.
 
-The container runtime and `picluster.provision.remote` use this too, so it imports little, and runs on Python 3.9.
+The container runtime and `picluster.provision.remote` use this too, so it imports little.
 """
 
 from __future__ import annotations

@@ -16,16 +16,13 @@ from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import NodeConnector
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.prompts import Prompts
-from picluster.provision.nodes.requests import RemoteRequest
+from picluster.provision.nodes.requests import Call
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.remote.node import do_nothing
 from picluster.provision.secrets import open_secrets
 
-
-class LoadHandlers(RemoteRequest[None]):
-    """Have a node start its program, and compile the code for these requests."""
-
-    do = "load"
-    requests: tuple[str, ...]
+FIRST_NEEDED = ("picluster.provision.remote.facts", "picluster.provision.remote.edits.holdings")
+"""A node compiles these while the controller still reads the apps."""
 
 
 class EarlyConnector(NodeConnector):
@@ -57,7 +54,7 @@ class EarlyConnector(NodeConnector):
         try:
             shell = super().open(node)
             try:
-                send(shell, LoadHandlers(("facts", "holdings")))
+                send(shell, Call(do_nothing, {}, modules=FIRST_NEEDED))
             except BaseException:
                 shell.close()
                 raise

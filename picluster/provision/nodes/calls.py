@@ -17,6 +17,7 @@ from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.privileges import EXIT_NO_PERMISSION, INSPECT, INSPECT_EXIT_OFFSET, Rights
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.requests import (
+    Call,
     CommandRequest,
     NodeRequest,
     RelayedRequest,
@@ -24,6 +25,7 @@ from picluster.provision.nodes.requests import (
     Reply,
     SoftwareRequest,
     UploadRequest,
+    last_answer,
 )
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.remote.marks import STOP_HAS_ENDED
@@ -48,6 +50,8 @@ def send(
     answer: Value
     if isinstance(request, SoftwareRequest):
         answer = _ask_software(shell, request, on_line, on_progress)
+    elif isinstance(request, Call):
+        answer = _call_function(shell, request, on_line, on_progress)
     elif isinstance(request, RemoteRequest):
         answer = _ask_remote_program(shell, request, on_progress)
     else:
@@ -98,6 +102,26 @@ def _ask_without_password(shell: Shell, request: SoftwareRequest[Any], on_line: 
     for line in lines:
         output.parse_line(line)
     return _build_reply(code, output)
+
+
+def _call_function(shell: Shell, request: Call[Value], on_line: Report, on_progress: Report) -> Value:
+    if (
+        request.inspection
+        and (reply := _ask_without_password(shell, request.inspection, _discard_text))
+        and (inspected := request.inspection.read(reply)) is not None
+    ):
+        return inspected
+    results = []
+    for answer in shell.talk(request.message(), ()):
+        _raise_if_refused(answer)
+        match answer.get("kind"):
+            case "wait":
+                on_progress(str(answer.get("text", "")))
+            case "output":
+                on_line(str(answer.get("text", "")))
+            case "result":
+                results.append(answer)
+    return request.read(last_answer(results).get("value"))
 
 
 def _ask_remote_program(shell: Shell, request: RemoteRequest[Value], on_progress: Report) -> Value:

@@ -1,41 +1,41 @@
 """The kinds of requests that the controller sends to a node, by `picluster.provision.nodes.calls.send`.
 
-A request is a frozen dataclass, and names the type of its answer. Its class alone knows how it is written for the node and
-how the answer is read, also for nodes of the previous release. It stands in the package that needs it:
+Most work is a `call` of a function in a feature's folder `remote`, which runs as root and always has the controller's
+version. mypy checks both ends:
 
-    class GetBootId(CommandRequest[str]):
-        def command(self) -> str:
-            return "cat /proc/sys/kernel/random/boot_id"
+    def measure_layer(node: Node, layer: LayerPlace) -> LayerSize | None: ...
 
-        def read(self, reply: Reply) -> str:
-            reply.check()
-            return reply.lines[-1]
+    size = send(shell, call(measure_layer, layer))
+
+The other requests are frozen dataclasses, whose class alone knows how they are written and how their answer is read:
 
 | kind | who answers |
 |---|---|
 | `SoftwareRequest` | picluster as it is installed there, which may be the previous release |
-| `RemoteRequest` | `picluster.provision.remote`, which is sent along, and so always has the controller's version |
-| `CommandRequest` | a program of the operating system |
+| `CommandRequest` | a program of the operating system: for streams, and for what needs no root |
 """
 
 from __future__ import annotations
 
+import inspect
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields
-from typing import Any, ClassVar, Generic, TypeVar, cast, dataclass_transform
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, cast, dataclass_transform, get_type_hints
 
 from picluster.core.frozen import freeze_class, frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import ProvisionError
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.shell import Answer
+from picluster.provision.remote.node import Node
 from picluster.provision.steps import Blob
 
 PICLUSTER = ("/opt/picluster/bin/picluster",)
 NO_RESULT = "the program on the node ended without a result; run this again"
 Value = TypeVar("Value")
+Parameters = ParamSpec("Parameters")
 
 
 @frozen_dataclass
@@ -104,6 +104,42 @@ class SoftwareRequest(NodeRequest[Value]):
         failed."""
         reply.check()
         return cast("Value", None)
+
+
+class Call(NodeRequest[Value]):
+    """A function for the program that is sent along, with its arguments by name. `call` builds it."""
+
+    function: Callable[..., Value]
+    arguments: Mapping[str, object]
+    inspection: SoftwareRequest[Value | None] | None = None
+    """The same question for `picluster.cli.inspection`. It is asked first, since it needs no password for sudo, and its
+    answer counts unless it is None."""
+    modules: Sequence[str] = ()
+    """Further modules that the node imports first."""
+
+    def message(self) -> dict[str, object]:
+        return {
+            "do": "call",
+            "function": f"{self.function.__module__}:{self.function.__name__}",
+            "arguments": to_plain(self.arguments),
+            "modules": [self.function.__module__, *self.modules],
+        }
+
+    def read(self, result: Any) -> Value:
+        """Check a result against the function's return type, since a node may be broken or hostile."""
+        try:
+            return cast("Value", from_plain(get_type_hints(self.function)["return"], result))
+        except (TypeError, ValueError) as error:
+            fix = "Check that the node's python3 comes from its distribution"
+            raise ProvisionError(f"invalid response from the node: {error}. {fix}") from None
+
+
+def call(
+    function: Callable[Concatenate[Node, Parameters], Value], *arguments: Parameters.args, **named: Parameters.kwargs
+) -> Call[Value]:
+    """The function's parameters and result need types that `from_plain` can read."""
+    _node, *bound = inspect.signature(function).bind(None, *arguments, **named).arguments.items()
+    return Call(function, dict(bound))
 
 
 class RemoteRequest(NodeRequest[Value]):

@@ -1,79 +1,87 @@
-"""The program that runs on a node as root, over SSH, before picluster is installed there: standard library, Python 3.9 or
-newer.
+"""The program that runs on a node as root, over SSH, even before picluster is installed there: standard library only.
 
-Nothing is installed for it. The controller starts `COMMAND` on the node and sends `payload()`, the text of this package's
-modules and of the few that they import; they exist only in that process's memory.
+It calls functions for the controller (`picluster.provision.nodes.requests.call`), which stand in the folder `remote` of
+their feature. Nothing is installed for it. The controller starts `COMMAND` on the node and sends `payload()`, the text of
+`program` and of what that imports. Any other module travels with the first call that needs it, and exists only in that
+process's memory. So both ends always have the same version.
 
     controller                                   node
     COMMAND, by sudo                   ──▶
                                        ◀──       picluster ready
     the payload: its length in a line,
     then as many bytes                 ──▶       `standalone_loader` provides the modules, `program` reads requests
-    {"do": "facts", "question": {…}}   ──▶
-                                       ◀──       {"kind": "facts", "facts": {…}}
-                                       ◀──       {"kind": "end"}
-    {"do": "apply", "steps": […], …}   ──▶
+    {"function": "MODULE:NAME",
+     "arguments": {…}, "sources": …}   ──▶
     {"blob": DIGEST, "size": n}, bytes
-    {"end": true}                      ──▶
-                                       ◀──       {"kind": "begin", "step": 0} … {"kind": "done", "step": 0, "changed": true}
+    {"end": true}                      ──▶       only for a function that reads blobs
+                                       ◀──       {"kind": "wait", "text": …}, {"kind": "output", "text": …}
+                                       ◀──       {"kind": "result", "value": …}, or "failed" or "busy"
                                        ◀──       {"kind": "end"}
 
 A session answers one request after another until its input ends, so facts and changes need only one login. Between a request
 and its `end` the controller sends nothing; if its input ends then, the controller has disconnected, and the session stops
 after the present step. The next run repeats what is missing.
-
-Python loads a module of this package only when it is needed (PEP 451), so facts do not wait for the compilation of the code
-that installs packages. On the controller and in tests, the same modules are imported as usual.
 """
 
 from __future__ import annotations
 
+import base64
 import functools
 import json
-import re
 import zlib
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
-__all__ = ["COMMAND", "payload"]
+__all__ = ["COMMAND", "RequestEncoder", "payload"]
 
+OLD_PYTHON = "its Python is %d.%d, but picluster needs 3.11 or newer. Install Debian 12 (bookworm) or later"
 BOOT = (
-    "import gc,json,os,sys,zlib;gc.disable();i=sys.stdin.buffer;"
+    "import gc,json,os,sys,zlib;gc.disable();i=sys.stdin.buffer;v=sys.version_info[:2];"
     'print("picluster ready",flush=True);s=json.loads(zlib.decompress(i.read(int(i.readline()))));'
+    f'v<(3,11) and sys.exit(print(json.dumps(dict(kind="failed",error="{OLD_PYTHON}"%v))));'
     'exec(s["picluster.provision.software.standalone_loader"]);sys.meta_path.insert(0,ModuleFinder(s,{}));'
     "import picluster.provision.remote.program as p;os._exit(p.main(i,sys.stdout.buffer))"
 )
-"""One line without single quotes. The process is short and flushes its output, so it skips garbage collection and cleanup,
-which would take a fifth of the time of a question."""
+"""One line without single quotes, which any Python 3 can read. The process is short and flushes its output, so it skips
+garbage collection and cleanup, which would take a fifth of the time of a question."""
 
 COMMAND = ("python3", "-IS", "-c", BOOT)
 """`-I`: nothing is imported from the working directory, which is a user's home. `-S`: installed packages are not needed, and
 searching for them takes a third of Python's start."""
 
-MODULE_DOCSTRING = re.compile(r'\A"""[^"]*"""')
-"""The docstring at the beginning of a module."""
-DOCSTRING = re.compile(r'^( *)"""[^"]*"""$', re.MULTILINE)
-"""Any other docstring. An empty string replaces it, since it may be the whole body of a class."""
-COMMENT = re.compile(r"(^ *|  )# [^\n\"']*$", re.MULTILINE)
-"""A comment without quotes. A `#` that a quote follows may be inside a string, so it stays."""
+FIRST_MODULES = (
+    "picluster.provision.software.standalone_loader",
+    f"{__name__}.program",
+    *(
+        ".".join((__name__, *path.relative_to(Path(__file__).parent).with_suffix("").parts))
+        for path in Path(__file__).parent.rglob("[!_]*.py")
+    ),
+)
+
+
+def payload() -> bytes:
+    return _pack_modules(FIRST_MODULES, ())
+
+
+class RequestEncoder:
+    """Writes the requests of one session. Each gets the `sources` of those of its `modules` that the node lacks."""
+
+    def __init__(self) -> None:
+        self._sent = FIRST_MODULES
+
+    def encode(self, request: Mapping[str, Any]) -> bytes:
+        if lacking := tuple(name for name in request.get("modules", ()) if name not in self._sent):
+            request = {**request, "sources": base64.b64encode(_pack_modules(lacking, self._sent)).decode()}
+            self._sent += lacking
+        return json.dumps(request).encode() + b"\n"
 
 
 @functools.cache
-def payload() -> bytes:
-    """Return this package's modules for sending to a node, as compressed JSON that maps each name to its source. Docstrings
-    and comments are blanked, so that line numbers stay the same."""
-    from picluster.provision.software.standalone import LOADER, collect_sources  # noqa: PLC0415  daemons load this package
+def _pack_modules(modules: tuple[str, ...], sent: tuple[str, ...]) -> bytes:
+    """Return compressed JSON with the source of the modules and their imports by name, without all that `sent` brought."""
+    from picluster.provision.software.standalone import collect_sources  # noqa: PLC0415  daemons load this package
 
-    package = Path(__file__).parent
-    modules = (".".join((__name__, *path.relative_to(package).with_suffix("").parts)) for path in package.rglob("[!_]*.py"))
-    sources = {name: _strip_documentation(source) for name, source in sorted(collect_sources(LOADER, *modules).items())}
+    known = collect_sources(*sent)
+    sources = {name: source for name, source in sorted(collect_sources(*modules).items()) if name not in known}
     return zlib.compress(json.dumps(sources).encode())
-
-
-def _strip_documentation(source: str) -> str:
-    """Return the source without its comments and docstrings, with the same line numbers. A docstring that contains a double
-    quote stays."""
-    source = COMMENT.sub("", source)
-    return DOCSTRING.sub(
-        lambda match: f'{match[1]}""' + "\n" * match[0].count("\n"),
-        MODULE_DOCSTRING.sub(lambda match: "\n" * match[0].count("\n"), source),
-    )

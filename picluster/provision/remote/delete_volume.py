@@ -46,7 +46,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
         if request.get("only_measure"):
             channel.send("measured", bytes=measure_volume(node, name, disk))
             return
-        with lock_node(node, request):
+        with lock_node(node, request.get("who", "")):
             for container in request["containers"]:
                 delete_owned(node, (Fate.DATA, Fate.LOG), "container", container)
             delete_volume_data(node, name, disk, request["folder"])

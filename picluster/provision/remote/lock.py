@@ -7,7 +7,6 @@ messages; it is in /run, which is empty after a boot.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import sys
@@ -42,18 +41,20 @@ TRIES = 80  # 8 s: a controller times out after 12 s
 
 def serve(_channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
     """Handle the request `check`: take and release the node's lock, which raises Busy if another controller holds it."""
-    with lock_node(node, request):
+    with lock_node(node, request.get("who", "")):
         pass
 
 
 @contextmanager
-def lock_node(node: Node, request: dict[str, Any], *, needs_folders: bool = True) -> Iterator[None]:
-    """Hold the node's lock during the block, so that no other controller changes it, and lend spare space on a full card. Of
-    `request`, only `who` is used: the controller's name, which is written into the lock file.
+def lock_node(node: Node, who: str, *, needs_folders: bool = True) -> Iterator[None]:
+    """Hold the node's lock during the block, so that no other controller changes it, and lend spare space on a full card.
+    `who` is the controller's name, which others are told.
 
     With `needs_folders`, the folders of closed volumes are made writable, which takes a process for each. Raises Busy or
     Failure.
     """
+    import fcntl  # noqa: PLC0415  Windows lacks it
+
     lock_file = node.locate(LOCK)
     try:
         lock_file.parent.mkdir(parents=True, exist_ok=True)
@@ -61,10 +62,10 @@ def lock_node(node: Node, request: dict[str, Any], *, needs_folders: bool = True
     except OSError as error:
         raise build_write_failure(LOCK, error) from error
     try:
-        _acquire_lock(descriptor, str(request.get("who", "")))
+        _acquire_lock(descriptor, who)
         with suppress(OSError):  # on a full disk only the message is lost
             os.ftruncate(descriptor, 0)
-            os.write(descriptor, json.dumps({"who": str(request.get("who", "somebody")), "since": time.time()}).encode())
+            os.write(descriptor, json.dumps({"who": who or "somebody", "since": time.time()}).encode())
         fcntl.lockf(descriptor, fcntl.LOCK_EX)  # a second kind of lock, with which the replicator makes no controller busy
         if needs_folders:
             _unprotect_folders(node)
@@ -92,6 +93,8 @@ def _unprotect_folders(node: Node) -> None:
 def _acquire_lock(descriptor: int, who: str) -> None:
     """Lock the open file, or raise Busy. If the controller `who` itself holds the lock, its earlier run is finishing a step,
     so this waits a few seconds."""
+    import fcntl  # noqa: PLC0415  Windows lacks it
+
     for _ in range(TRIES):
         try:
             return fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -116,6 +119,8 @@ def _build_busy_error(content: bytes) -> Busy:
 @contextmanager
 def hold_work_locks(paths: Iterable[Path]) -> Iterator[None]:
     """Raises Failure if the agent has removed one of the files: then the service may be running."""
+    import fcntl  # noqa: PLC0415  Windows lacks it
+
     with ExitStack() as stack:
         for path in paths:
             try:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.protocol import Controller
 
 STATE = "/var/lib/picluster"
 """Our data on a node: the manifest, kept files, stamps and blobs."""
@@ -18,9 +19,10 @@ STATE = "/var/lib/picluster"
 class Node:
     """The machine on which this program runs: its files, its accounts, and its programs."""
 
-    def __init__(self, root: str = "/", commands: Commands | None = None) -> None:
+    def __init__(self, root: str = "/", commands: Commands | None = None, controller: Controller | None = None) -> None:
         self._root = Path(root)
         self.commands = commands or Commands()
+        self.controller = controller or Controller()
 
     def locate(self, path: str) -> Path:
         """Return the real path for an absolute path of the node, which tests put below another root. Raises Failure if it is
@@ -81,6 +83,10 @@ class Node:
         `field_count` fields, and a numeric ID."""
         records = (line.split(":") for line in self.read_text(path).splitlines())
         return [fields for fields in records if len(fields) == field_count and fields[2].isdigit()]
+
+
+def do_nothing(_node: Node) -> None:
+    """For a call that only starts the program, and loads modules."""
 
 
 def _resolve_id(name: str, ids_by_name: dict[str, int], kind: str) -> int:

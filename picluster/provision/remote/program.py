@@ -1,20 +1,23 @@
-"""Answers requests until the input ends.
-
-The module for a request is imported when it is needed, so facts do not wait for the compilation of the others.
-"""
+"""Answers requests until the input ends. Only the controller's own session runs this, since it calls any function."""
 
 from __future__ import annotations
 
+import binascii
+import json
 import os
 import signal
+import sys
+import zlib
 from importlib import import_module
 from io import BufferedIOBase
-from typing import Any
+from typing import Any, get_type_hints
 
+from picluster.core.model.serialization import Plain, from_plain, to_plain
 from picluster.provision.remote.failure import Busy, Failure
 from picluster.provision.remote.lock import hold_work_locks
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
+from picluster.provision.software.standalone_loader import ModuleFinder
 
 HANDLER_MODULES = {
     "facts": "picluster.provision.remote.facts",
@@ -27,12 +30,10 @@ HANDLER_MODULES = {
     "edit": "picluster.provision.remote.edits.carry",
     "kept": "picluster.provision.remote.edits.kept",
     "layer_usage": "picluster.provision.remote.edits.layer_usage",
-    "fresh_layer": "picluster.provision.remote.edits.fresh_layer",
     "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
     "firewall": "picluster.provision.remote.firewall.state",
     "probe": "picluster.provision.remote.firewall.probes",
-    "load": __name__,
 }
 """The module that answers each request, with its function `serve(channel, node, request)`."""
 TERMINATION_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
@@ -64,10 +65,18 @@ def main(incoming: BufferedIOBase, outgoing: BufferedIOBase) -> int:
     return 1
 
 
-def serve(_channel: ControllerChannel, _node: Node, request: dict[str, Any]) -> None:
-    """Handle the request `load`: import the modules of later requests."""
-    for name in request["requests"]:
-        import_module(HANDLER_MODULES[name])
+def run_call(node: Node, request: dict[str, Any]) -> Plain:
+    """Call the function that a request names, and return its result. Raises Failure, Busy or `ControllerGone`."""
+    for module in request["modules"]:
+        import_module(module)
+    module, _, name = request["function"].partition(":")
+    function = getattr(sys.modules[module], name)
+    kinds = get_type_hints(function)
+    arguments = {name: from_plain(kinds[name], value) for name, value in request["arguments"].items()}
+    try:
+        return to_plain(function(node, **arguments))
+    except OSError as error:
+        raise Failure(f"{error.filename}: {error.strerror}" if error.filename else error.strerror or str(error)) from error
 
 
 def _read_next_request(channel: ControllerChannel) -> dict[str, Any] | None:
@@ -85,14 +94,19 @@ def _dispatch_request(channel: ControllerChannel, request: dict[str, Any]) -> bo
     """Pass a request to the module that handles it, and return whether it succeeded. A failure is reported to the
     controller. Raises `ControllerGone`."""
     try:
-        node = Node(str(request.get("root", "/")))
+        node = Node(str(request.get("root", "/")), controller=channel)
+        if "sources" in request:
+            sys.meta_path.insert(0, ModuleFinder(json.loads(zlib.decompress(binascii.a2b_base64(request["sources"]))), {}))
         with hold_work_locks(map(node.locate, request.get("work_locks", ()))):
-            import_module(_find_handler_module(request)).serve(channel, node, request)
+            if request.get("do") == "call":
+                channel.send("result", value=run_call(node, request))
+            else:
+                import_module(_find_handler_module(request)).serve(channel, node, request)
     except Busy as busy:
         channel.send("busy", who=busy.who, since=busy.since)
     except Failure as failure:
         channel.report_failure(str(failure))
-    except (ArithmeticError, AttributeError, LookupError, OSError, TypeError, ValueError) as error:
+    except (ArithmeticError, AttributeError, ImportError, LookupError, OSError, TypeError, ValueError) as error:
         channel.report_failure(f"{type(error).__name__}: {error}. This is a bug in picluster; please report it")
     else:
         return True

@@ -25,7 +25,20 @@ class ControllerGone(Exception):  # noqa: N818  not an error: nobody could recei
     """The controller has disconnected."""
 
 
-class ControllerChannel:
+class Controller:
+    """What a function on a node can tell its caller while it works. This one has no connection, and nobody listens."""
+
+    def report_wait(self, text: str) -> None:
+        """Say what the work is waiting for."""
+
+    def report_output(self, text: str) -> None:
+        """Pass on a line of a command's output."""
+
+    def is_disconnected(self) -> bool:
+        return False
+
+
+class ControllerChannel(Controller):
     """The node's connection to the controller, from which it reads requests and to which it writes answers."""
 
     def __init__(self, incoming: BufferedIOBase, outgoing: BufferedIOBase) -> None:
@@ -97,11 +110,9 @@ class ControllerChannel:
         self.send("begin", step=step, **({"text": text} if text else {}))
 
     def report_wait(self, text: str) -> None:
-        """Tell the controller what the current step is waiting for."""
         self.send("wait", step=self._step, text=text)
 
     def report_output(self, text: str) -> None:
-        """Send the controller a line of a command's output."""
         self.send("output", step=self._step, text=text[:LONGEST_TEXT])
 
     def report_done(self, changed: bool) -> None:

@@ -49,7 +49,7 @@ REBOOT_REQUIRED = "/run/reboot-required"
 def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
     """Handle the request `updates`, whose `action` is to `list`, `download` or `install` package updates, or to `clean` old
     kernels away. The answer has the updates that are pending afterwards."""
-    with lock_node(node, request):
+    with lock_node(node, request.get("who", "")):
         context = StepContext(node, channel.report_output, channel.report_wait, channel.is_disconnected)
         if request["action"] == "list":
             channel.send("updates", updates=list_updates(context))

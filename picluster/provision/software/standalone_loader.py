@@ -1,7 +1,7 @@
 """Runs a program whose modules are in its own file. `picluster.provision.software.standalone` puts this text before them.
 
 Compiling takes several times as long as a whole run. So the first run after a boot keeps the bytecode in memory, where a
-power cut cannot damage it. `picluster.provision.remote` uses the importer too, so this has to run on Python 3.9.
+power cut cannot damage it. `picluster.provision.remote` uses the importer too.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from picluster.errors import AccessError
-from picluster.provision.remote import payload
+from picluster.provision.remote import RequestEncoder, payload
 from picluster.provision.ssh.command import SshCommand
 from picluster.provision.steps import Blob
 
@@ -48,6 +48,7 @@ class NodeProgram:
         """Send the program's modules to the Python that `command` has started. `early_output` is what has been read from it
         since its ready line."""
         self._command = command
+        self._encoder = RequestEncoder()
         self._splitter = LineSplitter(LONGEST_ANSWER_BYTES)
         self._unread_lines = list(self._splitter.feed(early_output))
         with PAYLOAD_LOCK:
@@ -62,7 +63,9 @@ class NodeProgram:
     def send_request(self, request: Mapping[str, object], blobs: Sequence[Blob]) -> None:
         """Send a request to the program, and for `apply` also its blobs. If the program ends meanwhile, that shows when the
         answers are read."""
-        self._command.write(_encode_json_line(request))
+        with PAYLOAD_LOCK:
+            line = self._encoder.encode(request)
+        self._command.write(line)
         if request.get("do") != "apply":
             return
         for blob in blobs:

@@ -13,6 +13,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.commands.ssh_session import Session
+from picluster.provision.nodes.requests import call
 from picluster.services.commands.running_container import (
     bring_address_to_data,
     list_dependencies,
@@ -22,15 +23,17 @@ from picluster.services.commands.running_container import (
 from picluster.services.commands.start_stop import control_services, report_service_results, require_services
 from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.health.readiness_wait import fetch_last_lines
-from picluster.services.layers.requests import (
+from picluster.services.layers.remote.fresh_layers import (
     ROOM_TO_START_BYTES,
     LayerSize,
-    MeasureLayer,
-    RequestFreshLayer,
-    WithdrawFreshLayer,
+    measure_layer,
+    request_fresh_layer,
+    withdraw_fresh_layer,
 )
+from picluster.services.layers.usage import build_layer_place
 from picluster.services.orders.control import get_service_view
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
+from picluster.services.updates.node_paths import RECORDS
 from picluster.services.volume_data.incoming_data import CloseVolume, OpenVolume
 from picluster.volumes.commands.newest_backup import describe_newest_backup
 
@@ -88,7 +91,7 @@ class _Recreator:
 
     def measure_and_ask(self, service: Service, node: str) -> None:
         """Decide whether the layer is deleted. That stays open while its volume is closed."""
-        if service.name in self._sizes or not (size := send_to_node(self._session, node, MeasureLayer(service))):
+        if service.name in self._sizes or not (size := self._measure(service, node)):
             return
         self._sizes[service.name] = size
         question = (
@@ -143,13 +146,18 @@ class _Recreator:
         show_progress(f"waiting for the space of the layer of {service.name}")
         with self._open_layer_volume(service, node):
             for _ in self._cluster.make_wait(FREEING_S):
-                size = send_to_node(self._session, node, MeasureLayer(service))
+                size = self._measure(service, node)
                 if size and size.free_bytes >= ROOM_TO_START_BYTES:
                     return
 
     def _send_request(self, service: Service, node: str) -> None:
         self._requested[service] = node
-        send_to_node(self._session, node, RequestFreshLayer(service, self._is_deleted(service)), self._stop)
+        update_mark = f"{RECORDS}/{service.unit}.open"
+        request = call(request_fresh_layer, build_layer_place(service), update_mark, deletes=self._is_deleted(service))
+        send_to_node(self._session, node, request, self._stop)
+
+    def _measure(self, service: Service, node: str) -> LayerSize | None:
+        return send_to_node(self._session, node, call(measure_layer, build_layer_place(service)))
 
     @contextmanager
     def _open_layer_volume(self, service: Service, node: str) -> Iterator[None]:
@@ -164,7 +172,8 @@ class _Recreator:
         unchanged = []
         for service, node in self._requested.items():
             try:
-                unchanged += [service] * send_to_node(self._session, node, WithdrawFreshLayer(service))
+                if send_to_node(self._session, node, call(withdraw_fresh_layer, service.name)):
+                    unchanged.append(service)
             except ProvisionError as error:
                 unchanged.append(service)
                 show_message(f"! {error}. Until {node} reboots, a start of {service.name} there may set its layer aside")

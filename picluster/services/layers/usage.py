@@ -13,6 +13,7 @@ from picluster.core.model.services import Service
 from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
 from picluster.provision.nodes.shell import Answer
 from picluster.runtime.layer_places import SET_ASIDE
+from picluster.services.layers.remote.fresh_layers import LayerPlace
 
 MAIN_SHARE = 0.8
 
@@ -91,6 +92,12 @@ def locate_layer(service: Service) -> tuple[str, str]:
         return SET_ASIDE, f"{service.name}/current/files"
     volume, folder = service.locate_layer_files()
     return volume.path, folder
+
+
+def build_layer_place(service: Service) -> LayerPlace:
+    top, files = locate_layer(service)
+    is_copied = bool(service.layer) and service.locate_layer_files()[0].is_copied
+    return LayerPlace(service.name, top, posixpath.dirname(files), is_copied)
 
 
 def _parse_usage(usage: Mapping[str, Sequence[Plain]]) -> Usage:

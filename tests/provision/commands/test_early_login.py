@@ -16,6 +16,7 @@ from picluster.provision.commands.ssh_session import NodeConnector, open_session
 from picluster.provision.secrets import make_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from tests.patience import PATIENCE_S
+from tests.support.calls import answer_with, name_called
 
 NODES = '[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n[addresses.web]\naddress = "10.77.0.100"\n'
 APP = '[apps.wiki]\ncompose = "missing.yml"\n'
@@ -27,8 +28,8 @@ class Login:
         self.node, self.requests, self.closed = node, [], threading.Event()
 
     def talk(self, request, _blobs):
-        self.requests.append(request["do"])
-        return iter(())
+        self.requests.append(name_called(request))
+        return answer_with(None)
 
     def run(self, _command, _emit, **_options):
         return 0
@@ -68,7 +69,7 @@ def test_the_session_gets_the_logins_and_failures_from_before_the_apps_were_read
         early = {login.node: login for login in (logins.get(timeout=PATIENCE_S) for _ in range(3))}
         outcomes = use_nodes(path, connector)
     assert [outcomes[name].value for name in ("pi1", "pi2")] == [early["pi1"], early["pi2"]]
-    assert early["pi1"].requests == ["load"]
+    assert early["pi1"].requests == ["do_nothing"]
     assert str(outcomes["pi3"].failure) == "no answer"
     assert logins.empty()
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import picluster
-from picluster.provision.remote import COMMAND, payload
+from picluster.provision.remote import COMMAND, RequestEncoder, payload
 from picluster.provision.remote.apply import STEP_FUNCTIONS
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.node import STATE, Node
@@ -258,14 +258,18 @@ def everything(root: Path) -> dict[str, object]:
 
 FILE_LOADER = f"""
 sys.dont_write_bytecode = {sys.dont_write_bytecode}
-for name in ("picluster", "picluster.core", "picluster.core.portable", "picluster.provision", "picluster.provision.remote"):
-    sys.modules[name] = type(sys)(name)
-    sys.modules[name].__path__ = [os.path.join({str(Path(picluster.__file__).parents[1])!r}, *name.split("."))]
+class Files:
+    def find_spec(self, name, *_):
+        folder = os.path.join({str(Path(picluster.__file__).parents[1])!r}, *name.split("."))
+        if name.startswith("picluster") and os.path.isdir(folder):
+            spec = type(sys.__spec__)(name, None, is_package=True)
+            spec.submodule_search_locations = [folder]
+            return spec
 def ModuleFinder(*_):
-    return sys.meta_path[-1]
+    return Files()
 """
 FROM_FILES = zlib.compress(json.dumps({LOADER: FILE_LOADER}).encode())
-"""In place of the payload, which every session has to compile anew."""
+"""In place of the payload, which every session has to compile anew. As on a node, no `__init__` file runs."""
 
 
 class Session:
@@ -291,6 +295,7 @@ class Session:
         assert self.process.stdout is not None
         self.incoming, self.outgoing = self.process.stdout, self.process.stdin
         assert self.incoming.readline() == b"picluster ready\n"
+        self._encoder = None if compiled else RequestEncoder()
         sent = FROM_FILES if compiled else payload()
         self.outgoing.write(f"{len(sent)}\n".encode() + sent)
 
@@ -304,7 +309,7 @@ class Session:
         self.process.wait(30)
 
     def send(self, request: Mapping[str, object]) -> None:
-        self.outgoing.write(json.dumps(request).encode() + b"\n")
+        self.outgoing.write(self._encoder.encode(request) if self._encoder else json.dumps(request).encode() + b"\n")
         self.outgoing.flush()
 
     def send_blobs(self, blobs: Iterable[Blob]) -> None:
@@ -330,6 +335,9 @@ class Session:
     def ask(self, request: Mapping[str, object]) -> list[dict[str, Any]]:
         self.send(request)
         return self.answers()
+
+    def call(self, root, request):
+        return self.ask({**request.message(), "root": str(root)})
 
     def apply(self, root: Path | str, steps: Sequence[Step], who: str = "me@here") -> list[dict[str, Any]]:
         self.begin(root, steps, who)

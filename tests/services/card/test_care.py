@@ -114,7 +114,7 @@ def test_each_command_on_a_full_card_gets_the_spare_space(node):
     checked_users(node)
     for number in range(3):
         fill(node, "/film")
-        with lock_node(node, {}):
+        with lock_node(node, ""):
             put(node, f"/inventory-{number}", MB)
     node.locate("/film").unlink()
     checked_users(node)

@@ -7,9 +7,11 @@ import pytest
 from picluster.errors import ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import call
 from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS, SET_ASIDE
 from picluster.services.layers.places import STORED_TARGET
-from picluster.services.layers.requests import LayerSize, MeasureLayer, RequestFreshLayer, WithdrawFreshLayer
+from picluster.services.layers.remote.fresh_layers import LayerSize, measure_layer, request_fresh_layer, withdraw_fresh_layer
+from picluster.services.layers.usage import build_layer_place
 from picluster.services.updates.node_paths import RECORDS
 from tests.controller.shells import ChildShell
 from tests.provision.remote.stage import Pretended
@@ -48,29 +50,37 @@ def shell(node):
     shell.close()
 
 
+def measure(shell, service):
+    return send(shell, call(measure_layer, build_layer_place(service)))
+
+
+def request(shell, service, *, deletes):
+    send(shell, call(request_fresh_layer, build_layer_place(service), f"{RECORDS}/{service.unit}.open", deletes=deletes))
+
+
 def list_files(node):
     return sorted(path.name for path in (node.root / "srv").rglob("*") if path.is_file())
 
 
 def test_a_request_deletes_nothing_and_can_be_withdrawn(node, shell):
-    assert 50_000 <= send(shell, MeasureLayer(PLAIN)).bytes < 100_000
-    send(shell, RequestFreshLayer(PLAIN, deletes=False))
+    assert 50_000 <= measure(shell, PLAIN).bytes < 100_000
+    request(shell, PLAIN, deletes=False)
     assert (node.root / FRESH_REQUESTS[1:] / "app").read_text() == BY_OWNER
-    assert [send(shell, WithdrawFreshLayer(PLAIN)) for _ in range(2)] == [True, False]
+    assert [send(shell, call(withdraw_fresh_layer, "app")) for _ in range(2)] == [True, False]
     assert list_files(node) == ["log", "old", "row"]
 
 
 def test_only_the_current_layer_is_deleted(node, shell):
     for _ in range(2):
-        send(shell, RequestFreshLayer(PLAIN, deletes=True))
+        request(shell, PLAIN, deletes=True)
     assert list_files(node) == ["old", "row"]
-    assert send(shell, MeasureLayer(PLAIN)).bytes == 0
+    assert measure(shell, PLAIN).bytes == 0
 
 
 def test_the_layer_of_an_open_update_stays(node, shell):
     node.put(f"{RECORDS}/{PLAIN.unit}.open", "app\n")
     with pytest.raises(ProvisionError, match="update"):
-        send(shell, RequestFreshLayer(PLAIN, deletes=True))
+        request(shell, PLAIN, deletes=True)
     assert "log" in list_files(node)
 
 
@@ -78,14 +88,14 @@ def test_a_link_in_the_volume_leads_to_no_deletion(node, shell):
     shutil.rmtree(node.root / LAYERS[1:] / "current")
     (node.root / LAYERS[1:] / "current").symlink_to("../../data")
     with pytest.raises(ProvisionError, match="link"):
-        send(shell, RequestFreshLayer(PLAIN, deletes=True))
+        request(shell, PLAIN, deletes=True)
     assert "row" in list_files(node)
 
 
 def test_a_closed_volume_is_not_taken_for_an_empty_one(shell):
-    assert send(shell, MeasureLayer(COPIED)) is None
+    assert measure(shell, COPIED) is None
     with pytest.raises(ProvisionError, match="not mounted"):
-        send(shell, RequestFreshLayer(COPIED, deletes=True))
+        request(shell, COPIED, deletes=True)
 
 
 @pytest.mark.parametrize(
@@ -99,6 +109,6 @@ def test_a_layer_on_the_card_is_measured_and_deleted_too(node, shell):
     text = 'cluster.name = "home"\nnodes.pi1 = {}\naddresses.web.address = "192.0.2.50"\n'
     [single] = load(text + 'services.single = { image = "app:1", address = "web" }', "home.toml").services
     node.put(f"{SET_ASIDE}/single/current/files/log", "x" * 50_000)
-    assert send(shell, MeasureLayer(single)).bytes >= 50_000
-    send(shell, RequestFreshLayer(single, deletes=True))
-    assert send(shell, MeasureLayer(single)).bytes == 0
+    assert measure(shell, single).bytes >= 50_000
+    request(shell, single, deletes=True)
+    assert measure(shell, single).bytes == 0

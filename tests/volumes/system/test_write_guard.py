@@ -30,7 +30,7 @@ pytestmark = [
 CHANGE = """
 import sys
 from picluster.provision.remote.lock import Node, lock_node
-with lock_node(Node(sys.argv[1]), {}):
+with lock_node(Node(sys.argv[1]), ""):
     print("locked", flush=True)
     sys.stdin.read()
 """
@@ -157,7 +157,7 @@ def test_a_flag_is_known_after_a_power_cut_and_one_that_was_cleared_does_not_ret
     subprocess.run(["sync", pi.folder], check=True)
     card = pi.after_a_power_cut().place
     assert not is_writable(card / "srv/diary")
-    with lock_node(Node(str(card)), {}):
+    with lock_node(Node(str(card)), ""):
         assert is_writable(card / "srv/diary")
     pi.guard.end()
     assert is_writable(pi.after_a_power_cut().place / "srv/diary")
@@ -182,7 +182,7 @@ def test_a_folder_that_takes_no_flag_is_used_and_named_once(pi, last, obstacle):
     pi.use_and_close()
     pi.renew()
     assert [line.partition(":")[0] for line in pi.logged] == ["/srv/diary stays writable while diary is closed"]
-    with lock_node(pi.node, {}):
+    with lock_node(pi.node, ""):
         assert is_writable(pi.folder)
 
 
@@ -190,7 +190,7 @@ def test_a_flag_that_cannot_be_cleared_is_named(pi, last):
     pi.use_and_close()
     subprocess.run(["mount", "-o", "bind,ro", pi.folder.parent, pi.folder.parent], check=True)
     last.callback(subprocess.run, ["umount", "--lazy", pi.folder.parent], check=True)
-    with pytest.raises(Failure, match=r"/srv/diary is still immutable .*Read-only"), lock_node(pi.node, {}):
+    with pytest.raises(Failure, match=r"/srv/diary is still immutable .*Read-only"), lock_node(pi.node, ""):
         pass
     pi.guard.end()
     assert "/srv/diary cannot be made writable" in pi.logged[0]

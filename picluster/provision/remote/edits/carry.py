@@ -57,7 +57,7 @@ LONGEST_COPY_S = 86_400.0
 
 def serve(_channel: ControllerChannel, node: Node, request: Request) -> None:
     """Handle the request `edit`: lock the node, and run the one step of an inventory edit that the request names."""
-    with lock_node(node, request, needs_folders=request["step"] != "applied"):
+    with lock_node(node, request.get("who", ""), needs_folders=request["step"] != "applied"):
         try:
             STEPS[request["step"]](node, request)
         except OSError as error:

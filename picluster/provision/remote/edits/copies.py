@@ -18,7 +18,6 @@ applied, the file `unapplied` in the volume gets its name, so that nobody takes 
 from __future__ import annotations
 
 import errno
-import fcntl
 import hashlib
 import os
 import re
@@ -194,6 +193,8 @@ def lock_spool(top: Path) -> Iterator[None]:
     """Keep other threads and programs from applying or writing the spool. Raises OSError. This waits for a lock on `top`,
     the volume's top folder, and holds it during the block."""
     with open_descriptor(top) as folder:
+        import fcntl  # noqa: PLC0415  Windows lacks it
+
         fcntl.flock(folder, fcntl.LOCK_EX)
         yield
 
@@ -212,6 +213,8 @@ def open_descriptor(path: Path, flags: int = os.O_RDONLY) -> Iterator[int]:
 def _read_uuid(subvolume: Path) -> bytes:
     """Return the UUID of a btrfs subvolume, from struct btrfs_ioctl_get_subvol_info_args (linux/btrfs.h)."""
     with open_descriptor(subvolume) as folder:
+        import fcntl  # noqa: PLC0415  Windows lacks it
+
         return fcntl.ioctl(folder, GET_SUBVOL_INFO, bytes(504))[296:312]
 
 

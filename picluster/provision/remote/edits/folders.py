@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -187,6 +186,8 @@ def _edit_needs(node: Node) -> Iterator[dict[str, Any]]:
     meanwhile, since several services may start at once."""
     lock = os.open(ensure_state_directory(node, "stamps"), os.O_RDONLY)
     try:
+        import fcntl  # noqa: PLC0415  Windows lacks it
+
         fcntl.flock(lock, fcntl.LOCK_EX)
         needs = read_json_note(node, NEEDS)
         before = json.dumps(needs)

@@ -59,7 +59,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
     try:
         with ExitStack() as stack:
             if request["step"] != "list":
-                stack.enter_context(lock_node(node, request))
+                stack.enter_context(lock_node(node, request.get("who", "")))
             roots = {"": node.locate(VOLUMES_ROOT)}
             missing_disks = []
             removed_volumes = [

@@ -1,4 +1,4 @@
-"""The request `fresh_layer`: measures a container's layer, asks the runtime for a fresh one, or withdraws that request.
+"""Measures a container's layer, asks the runtime for a fresh one, or withdraws that request.
 
 `picluster.runtime.layer_places` describes where layers and requests are.
 """
@@ -8,61 +8,81 @@ from __future__ import annotations
 import shutil
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.edits import swap
 from picluster.provision.remote.edits.layer_usage import find_layer_on_card
 from picluster.provision.remote.edits.places import classify_mounts, locate_in_volume
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from picluster.provision.remote.protocol import ControllerChannel
+from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
+
+LARGE_BYTES = 100_000_000
+NOTICEABLE_BYTES = 1_000_000
+ROOM_TO_START_BYTES = 10_000_000
 
 
-def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    """The `step` is one of these:
-
-    measure     answers the `bytes` of the layer, which are None if its volume is closed, and the volume's `free_bytes`
-    request     writes the file `request`, and then deletes the layer if `deletes` is set
-    withdraw    removes that file, and answers whether it `was_pending`
-    """
-    file = node.locate(request["request"])
-    try:
-        if request["step"] == "measure":
-            channel.send("layer", **_measure_layer(node, request))
-        elif request["step"] == "request":
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.write_text(request["reason"])
-            if request["deletes"]:
-                _delete_layer(node, request)
-        else:
-            channel.send("layer", was_pending=file.exists())
-            file.unlink(missing_ok=True)
-    except OSError as error:
-        raise Failure(f"{error.filename}: {error.strerror}") from error
+@frozen_dataclass
+class LayerPlace:
+    service: str
+    volume: str
+    """The path of the volume, or of the card's folder."""
+    folder: str
+    is_copied: bool
 
 
-def _find_layer(node: Node, request: dict[str, Any]) -> Path | None:
-    if request["is_copied"] and not classify_mounts(node).get(request["volume"]):
+@frozen_dataclass
+class LayerSize:
+    bytes: int
+    free_bytes: int
+    """The room that is left in its volume."""
+
+    @property
+    def is_large(self) -> bool:
+        """Whether it is worth asking if the owner wants to keep it."""
+        return self.bytes >= min(LARGE_BYTES, max(NOTICEABLE_BYTES, self.free_bytes))
+
+    @property
+    def fills_volume(self) -> bool:
+        return self.free_bytes < ROOM_TO_START_BYTES <= self.bytes
+
+
+def measure_layer(node: Node, place: LayerPlace) -> LayerSize | None:
+    """The size is unknown while the volume is closed."""
+    if (layer := _find_layer(node, place)) is None:
         return None
-    on_card = find_layer_on_card(node, Path(request["request"]).name)
-    return on_card or locate_in_volume(node.locate(request["volume"]), request["layer"])
-
-
-def _measure_layer(node: Node, request: dict[str, Any]) -> dict[str, int | None]:
-    if (layer := _find_layer(node, request)) is None:
-        return {"bytes": None, "free_bytes": 0}
     if not layer.exists():
-        return {"bytes": 0, "free_bytes": shutil.disk_usage(layer.parent).free if layer.parent.exists() else 0}
+        return LayerSize(0, shutil.disk_usage(layer.parent).free if layer.parent.exists() else 0)
     output = node.commands.ask("du", "-sk", str(layer), most_s=swap.LONGEST_S)  # fails if a file vanishes meanwhile
-    return {"bytes": int(output.split()[0]) * 1024 if output else None, "free_bytes": shutil.disk_usage(layer).free}
+    return LayerSize(int(output.split()[0]) * 1024, shutil.disk_usage(layer).free) if output else None
 
 
-def _delete_layer(node: Node, request: dict[str, Any]) -> None:
-    if (layer := _find_layer(node, request)) is None:
-        raise Failure(f"the volume at {request['volume']} is not mounted")
-    if node.locate(request["update"]).exists():
+def request_fresh_layer(node: Node, place: LayerPlace, update_mark: str, *, deletes: bool) -> None:
+    """The container has to be stopped. With `deletes`, its volume has to be open, and the file `update_mark` absent."""
+    request = node.locate(f"{FRESH_REQUESTS}/{place.service}")
+    request.parent.mkdir(parents=True, exist_ok=True)
+    request.write_text(BY_OWNER)
+    if not deletes:
+        return
+    if (layer := _find_layer(node, place)) is None:
+        raise Failure(f"the volume at {place.volume} is not mounted")
+    if node.locate(update_mark).exists():
         raise Failure("an update is in progress and may need this layer. Run picluster up first")
     # No start takes the rest of a draft for a layer. A full volume may refuse the new name.
     with suppress(OSError):
         layer = layer.rename(layer.with_name("new"))
     node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(layer), most_s=swap.LONGEST_S)
+
+
+def withdraw_fresh_layer(node: Node, service: str) -> bool:
+    """Tell whether the request was still pending."""
+    request = node.locate(f"{FRESH_REQUESTS}/{service}")
+    was_pending = request.exists()
+    request.unlink(missing_ok=True)
+    return was_pending
+
+
+def _find_layer(node: Node, place: LayerPlace) -> Path | None:
+    if place.is_copied and not classify_mounts(node).get(place.volume):
+        return None
+    return find_layer_on_card(node, place.service) or locate_in_volume(node.locate(place.volume), place.folder)

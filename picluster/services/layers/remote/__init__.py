@@ -1,0 +1,1 @@
+"""What the controller calls on a node for the layers of containers."""
