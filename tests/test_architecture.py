@@ -263,7 +263,7 @@ def test_programs_are_started_in_one_way() -> None:
         "core/portable/children.py",
         # These are sent to nodes whose Python may be too old for that module:
         "provision/remote/commands.py",
-        "provision/remote/edits/copies.py",
+        "volumes/remote/copies.py",
         "services/logs/remote/reader.py",
     }
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from benchmarks.programs.costs import UNITS
 from picluster.errors import LabError
 from picluster.lab.booted.machine import Machine
-from picluster.provision.remote.edits.copies import list_applied
+from picluster.volumes.remote.copies import list_applied
 
 SECTOR_BYTES = 512
 READ_SECTORS = 2

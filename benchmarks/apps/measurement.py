@@ -17,7 +17,7 @@ from benchmarks.programs.costs import proportional_bytes
 from picluster.core.measures import DAY_S
 from picluster.errors import LabError
 from picluster.lab.booted.card_storage import CardStorage
-from picluster.provision.remote.edits.places import VOLUMES_ROOT
+from picluster.provision.remote.places import VOLUMES_ROOT
 from tests.machines.support.fresh import FreshStage
 from tests.machines.support.many_apps import PATIENCE_S, ManyApps
 

@@ -19,7 +19,7 @@ DOWNLOAD_FOLDER = ".picluster-restore"
 """The folder in which an older version is put together: beside a volume or in it, on the same file system."""
 SET_ASIDE_PREFIX = ".replaced-all-restore-"
 """Begins the name of a folder in a volume with the data that a restore has replaced and could not back up. Backups leave it
-out, and restores leave it alone. `picluster.provision.remote.edits.kept` lists it."""
+out, and restores leave it alone. `picluster.services.volume_data.remote.kept` lists it."""
 REHEARSAL_DIRECTORY = f"{CACHE}/rehearsal"
 """The directory with restored data for a second copy of a service."""
 LAYER_REHEARSAL_DIRECTORY = "/var/lib/containers/picluster-restored"

@@ -80,7 +80,7 @@ def _measure_layers() -> int:
     from picluster.inventory.files import read_inventory  # noqa: PLC0415  as above
     from picluster.monitoring.doctor.evidence import COPY  # noqa: PLC0415  as above
     from picluster.provision.remote import failure, node  # noqa: PLC0415  as above
-    from picluster.provision.remote.edits.layer_usage import measure_layers  # noqa: PLC0415  as above
+    from picluster.services.layers.remote.layer_usage import measure_layers  # noqa: PLC0415  as above
     from picluster.services.layers.usage import locate_layers  # noqa: PLC0415  as above
 
     try:

@@ -17,7 +17,7 @@ OFFERED_SUFFIX = ".next"
 """The suffix of the names under which a node keeps a version, and its images, until their trial has ended."""
 MOST_REPLACED = 20
 EARLIER_IMAGES = "earlier-images"
-"""The name of the stamp that lists earlier images (`picluster.provision.remote.edits.earlier_images`)."""
+"""The name of the stamp that lists earlier images (`picluster.volumes.remote.earlier_images`)."""
 CONSENT = "consent-{}"
 """The name of a volume's stamp with the digest of a version that the owner lets start on it once without a trial."""
 

@@ -21,7 +21,7 @@ Value = TypeVar("Value")
 
 @frozen_dataclass
 class KeptPiece:
-    """One piece of data that was set aside, as `picluster.provision.remote.edits.kept` lists it."""
+    """One piece of data that was set aside, as `picluster.services.volume_data.remote.kept` lists it."""
 
     id: str
     node: str

@@ -15,8 +15,8 @@ from picluster.backup.system.repository_space import compute_reserve
 from picluster.backup.versions import TAG
 from picluster.core.model.backup import Backup
 from picluster.errors import BackupError, RepositoryFullError
-from picluster.provision.remote.edits import kept
 from picluster.provision.remote.node import Node
+from picluster.services.volume_data.remote import kept
 from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space.system.image import compute_withheld_bytes, measure_room
 from tests.backup.test_job import Desk

@@ -29,7 +29,7 @@ from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps, undo_provisioning
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.remote.edits.places import RECORDS
+from picluster.provision.remote.places import RECORDS
 from picluster.provision.remote.steps.stores import BUILD_LOCK
 from picluster.provision.steps import Write
 from picluster.services.builds.install import BuildCache

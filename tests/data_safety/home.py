@@ -17,15 +17,17 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from picluster.controller.edits.remote import carry
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import AccessError, DataLostError, VolumeError
 from picluster.inventory import load
-from picluster.provision.remote.edits import carry, holdings, kept
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import Version, stamp_name
+from picluster.services.volume_data.remote import kept
 from picluster.volumes.daemon.copy_checks import CopyChecks
+from picluster.volumes.remote import holdings
 from picluster.volumes.rules.lineage import Holding
 from picluster.volumes.rules.record import Record, choose_newest_record, first_turn, read_record
 from picluster.volumes.system.btrfs import LINEAGE, VolumeFiles

@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from picluster.failover.configuration_step import compute_recovery_epoch
 from picluster.inventory.editing import add_volume_copy_to_inventory
-from picluster.provision.remote.edits.holdings import INVENTORY
+from picluster.volumes.remote.holdings import INVENTORY
 from tests.data_safety import only_copies
 from tests.data_safety.home import NAMES, SSD, parsed
 from tests.data_safety.oracle import Fault, app_of

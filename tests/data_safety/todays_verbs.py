@@ -22,10 +22,10 @@ from picluster.controller.recovery.surviving_state import (
 from picluster.errors import BackupError, PiclusterError, ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.nodes.calls import send
-from picluster.provision.nodes.edit_steps import AwaitRestores
-from picluster.provision.remote.edits import folders
-from picluster.provision.remote.edits.holdings import RECORDS
 from picluster.provision.versions import CONSENT, Version
+from picluster.volumes.edit_steps import AwaitRestores
+from picluster.volumes.remote import folders
+from picluster.volumes.remote.holdings import RECORDS
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.folder_gate import check_and_mark_folders

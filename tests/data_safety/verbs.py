@@ -19,11 +19,11 @@ from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.plan import NodePlan, Plan
-from picluster.provision.remote.edits import holdings
 from picluster.services.install.service_resources import LIST, unit_entry
 from picluster.services.updates.record import TrialResult, Verdict
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from picluster.services.updates.versions import GroupVersion, ServiceContent
+from picluster.volumes.remote import holdings
 from picluster.volumes.system.data_versions import MARK
 from tests.controller.shells import Heard, agents_of
 from tests.data_safety import only_copies, oracle

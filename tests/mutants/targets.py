@@ -109,7 +109,7 @@ TARGETS = {
         "cards/flashing/test_boot_partition.py cards/commands",
     ),
     "controller/edits": Target(
-        "controller/edits provision/remote/edits/swap.py",
+        "controller/edits volumes/remote/swap.py",
         "controller/edits",
         "controller/edits/test_verdict.py",
         "controller/edits/test_random_edits.py controller/edits/test_real_file_systems.py data_safety "
@@ -155,7 +155,7 @@ TARGETS = {
     ),
     "services/layers": Target(
         "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py "
-        "runtime/system/layers/renames.py provision/remote/edits/restored_layers.py",
+        "runtime/system/layers/renames.py services/layers/remote/restored_layers.py",
         "services/layers runtime/test_renamed_layers.py",
     ),
     "moves/plan": Target(

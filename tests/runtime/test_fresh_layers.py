@@ -12,9 +12,9 @@ import pytest
 
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.conditions.reasons import Code, make_reason
-from picluster.provision.remote.edits.kept_layers import find_layers, forget_notice, stage_files
 from picluster.provision.remote.node import Node
 from picluster.runtime.layer_places import FRESH_REQUESTS, SET_ASIDE
+from picluster.services.layers.remote.kept_layers import find_layers, forget_notice, stage_files
 from picluster.services.updates.system.updater import _delete_replaced_layers
 from tests.podman import own_podman
 from tests.runtime.test_layers import App, pytestmark  # noqa: F401

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from picluster.core.model.service_notes import answer_mark_name
-from picluster.provision.remote.edits.kept_layers import find_layers, stage_files
 from picluster.provision.remote.node import Node
 from picluster.runtime.places import ANSWER_MARK, RUN_BEGAN, SILENCE_MARK
 from picluster.runtime.system import program
 from picluster.runtime.system.layers.leftovers import remove_leftovers
+from picluster.services.layers.remote.kept_layers import find_layers, stage_files
 from picluster.services.logs.program_log import extract_program_lines
 from picluster.services.system.answer_marks import mark_answered
 from tests.runtime import test_layers

@@ -1,6 +1,6 @@
 """The layer of a renamed container, with the real Podman and overlays."""
 
-from picluster.provision.remote.edits.carry import record_renames
+from picluster.controller.edits.remote.carry import record_renames
 from picluster.provision.remote.node import Node
 from tests.runtime.test_layers import app, pytestmark  # noqa: F401
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.provision.remote.edits.kept_layers import find_layers
 from picluster.provision.remote.node import Node
+from picluster.services.layers.remote.kept_layers import find_layers
 from tests.podman import own_podman
 from tests.runtime.test_fresh_layers import list_kept
 from tests.runtime.test_layers import App, pytestmark  # noqa: F401

@@ -16,7 +16,7 @@ from picluster.core.unit_steps import RUNTIME
 from picluster.errors import ProvisionError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed
-from picluster.provision.remote.edits.places import INVENTORY
+from picluster.provision.remote.places import INVENTORY
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import STAMPS, PartKind, Version, stamp_name
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory

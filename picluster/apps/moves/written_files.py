@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from picluster.apps.moves.listings import Listing
 from picluster.core.model.containers import Volume
-from picluster.provision.remote.edits.caches import is_cache
 from picluster.runtime.rules.seed_archive import STORES
 from picluster.services.layers.places import LAYER_FOLDERS
+from picluster.services.layers.remote.caches import is_cache
 from picluster.services.layers.usage import make_printable
 from picluster.volumes.install.volume_space import COPIES
 

@@ -25,10 +25,10 @@ from picluster.core.model.snapshot import ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
-from picluster.provision.remote.edits.restored_layers import fit_layers, read_layer_keys
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import hold_work_locks
 from picluster.provision.remote.node import Node
+from picluster.services.layers.remote.restored_layers import fit_layers, read_layer_keys
 from picluster.services.orders.control import await_start, get_service_view, refuse_if_busy
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 

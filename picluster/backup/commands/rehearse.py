@@ -103,8 +103,8 @@ def try_restored_copy(node: NodeBackups, service: Service, version: Version) -> 
     BackupError if the test cannot be made.
     """
     from picluster.backup.commands.on_node import print_progress  # noqa: PLC0415  as above
-    from picluster.provision.remote.edits.restored_layers import fit_layers  # noqa: PLC0415  as above
     from picluster.provision.remote.node import Node  # noqa: PLC0415  as above
+    from picluster.services.layers.remote.restored_layers import fit_layers  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.installed_settings import find_installed_service  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.rehearsal_slot import reserve_rehearsal_slot  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.second_copy import SecondCopy, describe_memory_shortage  # noqa: PLC0415  as above

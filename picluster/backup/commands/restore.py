@@ -158,7 +158,7 @@ def restore_on_node(
     If a recovery has held the service back until this restore, it is released on the other nodes too.
     """
     from picluster.provision.commands.ssh_session import identify_controller  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.provision.nodes.edit_steps import AwaitRestores, run_edit_step  # noqa: PLC0415  as above
+    from picluster.volumes.edit_steps import AwaitRestores, run_edit_step  # noqa: PLC0415  as above
 
     with hold_service_on_node(data_nodes, service, node, listings) as (identity, then_start):
         report = data_nodes.ask_node(replace(request, identity=identity, then_start=then_start), node)

@@ -12,11 +12,11 @@ from picluster.core.conditions.reasons import Reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Service
 from picluster.errors import BackupError, VolumeError
-from picluster.provision.remote.edits import earlier_images, folders
-from picluster.provision.remote.edits.places import RECORDS, VOLUMES_ROOT, read_json_note
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import RECORDS, VOLUMES_ROOT, read_json_note
 from picluster.provision.versions import Version as InstalledVersion
+from picluster.volumes.remote import earlier_images, folders
 from picluster.volumes.rules.admission import Source, Stamp, Verdict, admit
 from picluster.volumes.rules.record import read_record
 from picluster.volumes.rules.snapshots import next_snapshot_name, sort_snapshot_names, turn_of

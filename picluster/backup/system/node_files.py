@@ -16,7 +16,7 @@ from picluster.core.model.backup import BACKUP_RECORDS_PATH, SHARED_BACKUP_RECOR
 from picluster.core.model.serialization import to_plain
 from picluster.core.portable.atomic import open_replacement, write_atomically
 from picluster.errors import BackupError
-from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
+from picluster.provision.remote.places import APPLIED_SETTINGS_FILE
 
 CIPHER_BLOCK_BYTES = 16
 

@@ -1,6 +1,6 @@
 """Asks the nodes what they have, and carries out a verdict around the plan of `up`.
 
-The steps on the nodes are in `picluster.provision.remote.edits.carry`. All nodes finish one step before any begins the
+The steps on the nodes are in `picluster.controller.edits.remote.carry`. All nodes finish one step before any begins the
 next. Until the switch a failure undoes everything; after it the services stay stopped until a run has completed the edit.
 """
 
@@ -46,13 +46,13 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import BackupError, ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running_services
 from picluster.provision.nodes.calls import send, send_quietly
-from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.orders.control import change_service_state
 from picluster.services.orders.mark_storage import store_marks
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
+from picluster.volumes.edit_steps import EditStep, run_edit_step
 
 ANSWER_S = 300.0
 """How long a node may take to report its data. Measuring large directories takes minutes."""

@@ -111,7 +111,7 @@ class Holdings:
     installed_s: float = 0.0
     """The time at which the node got its inventory."""
     earlier_images: frozenset[str] = frozenset()
-    """The images that count as earlier versions (`picluster.provision.remote.edits.earlier_images`)."""
+    """The images that count as earlier versions (`picluster.volumes.remote.earlier_images`)."""
     undone: Mapping[str, list[str]] = field(default_factory=dict)
     """The section of the inventory whose update has failed, and the section that still runs, by service."""
     containers: tuple[str, ...] = ()
@@ -139,7 +139,7 @@ class Holdings:
 
 
 def read_holdings(answer: Mapping[str, Any]) -> Holdings:
-    """Parse a node's report of its data, which is the answer of `picluster.provision.remote.edits.holdings`."""
+    """Parse a node's report of its data, which is the answer of `picluster.volumes.remote.holdings`."""
     journal = answer["journal"]
     records = answer["records"].items()
     needs = answer["needs"]

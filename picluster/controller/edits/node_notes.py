@@ -3,7 +3,7 @@
 which folders have had data          `picluster.controller.edits.folder_needs`
 which services await a recovery      `picluster.controller.recovery.procedure`
 which volumes have never had data    `picluster.controller.edits.new_volumes`
-which images are earlier ones        `picluster.provision.remote.edits.earlier_images`
+which images are earlier ones        `picluster.volumes.remote.earlier_images`
 which updates were undone            `picluster.controller.cluster.installed_inventory`
 """
 
@@ -25,7 +25,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
 from picluster.errors import ProvisionError
-from picluster.provision.nodes.edit_steps import AwaitRestores, EditStep
+from picluster.volumes.edit_steps import AwaitRestores, EditStep
 from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed, list_uncopied_volumes
 
 HoldingsByNode = Mapping[str, Holdings]

@@ -1,6 +1,6 @@
 """The requests by which `up` looks at the data of nodes, and carries an edit out.
 
-`picluster.provision.remote.edits` answers them.
+`picluster.controller.edits.remote.carry` answers them.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from picluster.controller.edits.holdings import Holdings, Journal, read_holdings
 from picluster.controller.edits.outdated_copies import AppliedSettings
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
-from picluster.provision.nodes.edit_steps import EditStep
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
 from picluster.provision.nodes.shell import Answer
+from picluster.volumes.edit_steps import EditStep
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 
 

@@ -21,7 +21,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.remote.node import do_nothing
 from picluster.provision.secrets import open_secrets
 
-FIRST_NEEDED = ("picluster.provision.remote.facts", "picluster.provision.remote.edits.holdings")
+FIRST_NEEDED = ("picluster.provision.remote.facts", "picluster.volumes.remote.holdings")
 """A node compiles these while the controller still reads the apps."""
 
 

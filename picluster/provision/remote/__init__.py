@@ -53,6 +53,11 @@ searching for them takes a third of Python's start."""
 FIRST_MODULES = (
     "picluster.provision.software.standalone_loader",
     f"{__name__}.program",
+    "picluster.controller.edits.remote.carry",
+    "picluster.services.volume_data.remote.kept",
+    "picluster.services.volume_data.remote.volume_file",
+    "picluster.volumes.remote.delete_volume",
+    "picluster.volumes.remote.holdings",
     *(
         ".".join((__name__, *path.relative_to(Path(__file__).parent).with_suffix("").parts))
         for path in Path(__file__).parent.rglob("[!_]*.py")

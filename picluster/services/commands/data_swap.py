@@ -1,6 +1,6 @@
 """Replaces folders of a volume from the controller: its services stop, the data is staged and swapped in, and they start.
 
-`picluster.provision.remote.edits.swap` does the swap on the node.
+`picluster.volumes.remote.swap` does the swap on the node.
 """
 
 from __future__ import annotations

@@ -29,7 +29,6 @@ from picluster.core.system.clock import BootClock
 from picluster.core.system.daemon import Daemon, Job, log
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
-from picluster.provision.remote.edits.copies import list_applied
 from picluster.runtime.system.service_leases import is_unbroken, lease_end_ns, may_pause
 from picluster.volumes import requests
 from picluster.volumes.daemon.agent_reports import AgentReports
@@ -44,6 +43,7 @@ from picluster.volumes.daemon.scrub import CheckableCopy, CheckDependencies, Dam
 from picluster.volumes.daemon.stalls import TICK_S, StallDetector
 from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
+from picluster.volumes.remote.copies import list_applied
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.assignment import Assignment, explain_restart, extract_membership
 from picluster.volumes.rules.mirror import choose_mirror_port

@@ -1,7 +1,7 @@
 """A volume without copies is a folder. It has a mark, and all nodes note that it has had data.
 
 So a node with a new card, or without its disk, knows that an empty folder is not that volume.
-`picluster.provision.remote.edits.folders` reads and writes both.
+`picluster.volumes.remote.folders` reads and writes both.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ from picluster.core.model.volume_space import Space
 from picluster.core.portable.atomic import sync_directory
 from picluster.core.system.programs import run, space_of, unmount
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits.copies import find_newest_data, list_applied, lock_spool
+from picluster.volumes.remote.copies import find_newest_data, list_applied, lock_spool
 from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE, name_kept_snapshot, parse_kept_snapshot
 from picluster.volumes.rules.lineage import Lineage, is_same_identity

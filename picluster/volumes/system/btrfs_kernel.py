@@ -15,7 +15,7 @@ from typing import NamedTuple
 from picluster.core.measures import NS_PER_S
 from picluster.core.system.small_files import read_small
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits.copies import GET_SUBVOL_INFO, open_descriptor
+from picluster.volumes.remote.copies import GET_SUBVOL_INFO, open_descriptor
 
 SYNC = 0x9408
 SNAP_DESTROY = 0x5000_940F

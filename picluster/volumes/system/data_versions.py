@@ -15,8 +15,8 @@ from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
 from picluster.errors import DataElsewhereError
 from picluster.provision import versions
-from picluster.provision.remote.edits.copies import find_marked_folder, read_attribute
 from picluster.provision.versions import CONSENT, OFFERED_SUFFIX, Version, stamp_name
+from picluster.volumes.remote.copies import find_marked_folder, read_attribute
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE
 

@@ -18,10 +18,10 @@ from picluster.core.model.serialization import from_plain
 from picluster.core.model.service_notes import note_path, start_note_name
 from picluster.core.model.volume_notes import format_opening_note
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits import folders
-from picluster.provision.remote.edits.places import read_json_note
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import read_json_note
+from picluster.volumes.remote import folders
 from picluster.volumes.rules.admission import Verdict, admit
 from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed, build_folder_need, build_folder_source
 from picluster.volumes.system.data_versions import find_newest_versions, find_version_refusal

@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.provision.remote.edits.copies import read_attribute
+from picluster.volumes.remote.copies import read_attribute
 
 NOTE = "user.picluster.owners"
 NOBODY = 65_534

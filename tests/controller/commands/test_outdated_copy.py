@@ -12,16 +12,17 @@ from picluster.controller.cluster import config_push
 from picluster.controller.cluster.commands import final_plan
 from picluster.controller.commands import membership_editor
 from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.edits.remote import carry
 from picluster.controller.plan.commands.local_copy import APPLIED, record_restored_folder
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import NodeConnector, QuietWatcher, open_session
-from picluster.provision.remote.edits import carry, holdings
 from picluster.provision.remote.node import Node
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
+from picluster.volumes.remote import holdings
 from tests.controller.agents import TEXT, Agents, written
 
 pytestmark = pytest.mark.slow

@@ -14,15 +14,16 @@ from functools import cache, cached_property
 
 from picluster.backup.places import REPOSITORY
 from picluster.controller.edits.guard import EditGuard
+from picluster.controller.edits.remote import carry
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import AccessError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.plan import NodePlan, Plan
-from picluster.provision.remote.edits import carry, holdings
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.volumes.remote import holdings
 from tests.controller.shells import Heard, agents_of
 from tests.support.local_shell import LocalShell
 

@@ -7,7 +7,7 @@ import pytest
 
 from picluster.controller.edits.new_volumes import describe_waiting_apps
 from picluster.controller.edits.node_notes import NodeNotes
-from picluster.provision.remote.edits import holdings
+from picluster.volumes.remote import holdings
 from tests.controller.edits.house import NAMES, App, House, Pi
 from tests.controller.edits.situations import NO_APP, Edit
 

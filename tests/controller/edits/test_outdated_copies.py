@@ -14,7 +14,7 @@ from picluster.core.system.files import create_file
 from picluster.errors import ProvisionError
 from picluster.failover.wire import Keyring
 from picluster.provision.node_context import BackupMaterial, Material, SourceFile
-from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
+from picluster.provision.remote.places import APPLIED_SETTINGS_FILE
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.services.install.service_files import ServiceFiles, read_service_files

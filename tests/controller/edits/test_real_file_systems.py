@@ -10,10 +10,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from picluster.controller.edits.remote import carry
 from picluster.core.model.containers import Volume, disk_label
 from picluster.core.system.network.namespaces import run_isolated
-from picluster.provision.remote import delete_volume
-from picluster.provision.remote.edits import carry, holdings, kept
+from picluster.services.volume_data.remote import kept
+from picluster.volumes.remote import delete_volume, holdings
 from picluster.volumes.system.btrfs import VolumeFiles
 from tests.loops import MISSING, loop_device
 from tests.provision.remote.stage import Pretended

@@ -18,7 +18,7 @@ from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.errors import ControlError, ProvisionError
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.remote.commands import CommandFailed
-from picluster.provision.remote.edits import holdings
+from picluster.volumes.remote import holdings
 from tests.controller.agents import KEY, Agents
 from tests.controller.edits.house import PLACE, App, House, Pi, parsed
 from tests.provision.remote.stage import Pretended, everything

@@ -2,7 +2,7 @@
 
 import inspect
 
-from picluster.provision.remote.edits import copies
+from picluster.volumes.remote import copies
 
 
 def run_in_newest_copy(pi, volume, script):

@@ -8,10 +8,10 @@ from picluster.errors import ProvisionError
 from picluster.power.last_copies import AwaitLastCopies
 from picluster.power.system_update import MarkStandby
 from picluster.provision.nodes.calls import send
-from picluster.provision.nodes.edit_steps import GiveUpFolders
 from picluster.provision.nodes.node_client import StepCounts
 from picluster.provision.nodes.privileges import EXIT_NO_PERMISSION, INSPECT_EXIT_OFFSET, Rights
 from picluster.provision.nodes.requests import NO_RESULT, CommandRequest, Reply, SoftwareRequest
+from picluster.volumes.edit_steps import GiveUpFolders
 from picluster.volumes.node_requests import GiveUpNewerData
 from tests.controller.shells import Answering
 

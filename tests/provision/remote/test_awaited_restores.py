@@ -4,8 +4,8 @@ import os
 
 from picluster.core.model.services import RunMode, Service
 from picluster.core.unit_steps import SCRIPT
-from picluster.provision.nodes.edit_steps import AwaitRestores
-from picluster.provision.remote.edits.folders import await_restores
+from picluster.volumes.edit_steps import AwaitRestores
+from picluster.volumes.remote.folders import await_restores
 from tests.provision.remote.stage import Pretended
 
 

@@ -6,10 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from picluster.provision.remote import places
 from picluster.provision.remote.commands import CommandFailed
-from picluster.provision.remote.edits import folders, holdings, places
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.volumes.remote import folders, holdings
 from picluster.volumes.system.data_versions import read_version_mark
 
 READERS = {

@@ -12,16 +12,16 @@ import pytest
 from picluster.core.vitals.card_usage import SENTENCES, describe_card_usage
 from picluster.provision.remote.card.spare_file import NAME, SPARE_BYTES
 from picluster.provision.remote.card.usage import find_largest_consumers
-from picluster.provision.remote.edits import kept
-from picluster.provision.remote.edits.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
 from picluster.provision.remote.lock import lock_node
+from picluster.provision.remote.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT
 from picluster.services.card.places import REQUEST, USAGE
 from picluster.services.card.system.care import check_card
 from picluster.services.card.system.usage_file import read_usage
 from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.system.data import CopiedFiles
+from picluster.services.volume_data.remote import kept
 from tests.loops import MISSING, small_file_system
 
 pytestmark = [pytest.mark.needs("root"), pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")]

@@ -7,11 +7,11 @@ import pytest
 from picluster.core.model.containers import Volume
 from picluster.core.model.serialization import to_plain
 from picluster.inventory import load
-from picluster.provision.remote.delete_volume import delete_volume_data
-from picluster.provision.remote.edits.holdings import RECORDS, REMOVED_VOLUMES_FILE, VOLUMES_ROOT, collect_holdings
 from picluster.provision.remote.node import Node
 from picluster.services.commands.leftover_data import describe_card_usage, find_deletable_folder, find_leftover_volumes
 from picluster.volumes.kept_requests import GetVolumeTraces
+from picluster.volumes.remote.delete_volume import delete_volume_data
+from picluster.volumes.remote.holdings import RECORDS, REMOVED_VOLUMES_FILE, VOLUMES_ROOT, collect_holdings
 from tests.apps.compose.folder import HOME
 
 STAYS = """

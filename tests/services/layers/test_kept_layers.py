@@ -2,9 +2,9 @@
 
 import pytest
 
-from picluster.provision.remote.edits.kept_layers import SET_ASIDE, find_layers, stage_files
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.services.layers.remote.kept_layers import SET_ASIDE, find_layers, stage_files
 from tests.podman import unit_of
 
 FILES = "/_layers/web/current/files"

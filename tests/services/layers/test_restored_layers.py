@@ -2,11 +2,11 @@
 
 import pytest
 
-from picluster.provision.remote.edits.carry import record_renames
-from picluster.provision.remote.edits.kept import INCOMING, swap_in
-from picluster.provision.remote.edits.kept_layers import find_layers
+from picluster.controller.edits.remote.carry import record_renames
 from picluster.provision.remote.node import Node
 from picluster.runtime.rules.layer_choice import CURRENT, LayerKey, is_layer_for, plan_layer_change
+from picluster.services.layers.remote.kept_layers import find_layers
+from picluster.services.volume_data.remote.kept import INCOMING, swap_in
 from tests.services.layers.test_kept_layers import LAYERS, write
 from tests.support.tables import cases
 

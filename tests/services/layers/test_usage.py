@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.provision.remote.card.containers import StoredContainer
-from picluster.provision.remote.edits.layer_usage import measure_layer
 from picluster.services.checks.layers import check_layers
 from picluster.services.evidence import NodeLayers
+from picluster.services.layers.remote.layer_usage import measure_layer
 from picluster.services.layers.update_notices import describe_left_files
 from picluster.services.layers.usage import DirectoryUsage, find_main_directory
 from tests.services.layers.test_placement import APP, read

@@ -21,7 +21,7 @@ from picluster.inventory.files import read_for_nodes
 from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed, read_app_files
 from picluster.provision.facts import AgentFact, Facts, FileFact
-from picluster.provision.remote.edits.places import INVENTORY
+from picluster.provision.remote.places import INVENTORY
 from picluster.provision.secrets import open_secrets
 from picluster.provision.steps import Write
 from picluster.services.containers.private_values import collect_all_values, load_revealed

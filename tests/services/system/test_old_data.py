@@ -8,10 +8,10 @@ import pytest
 from picluster.apps.moves.system.old_data import OldMachine
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError, UseUnknownError
-from picluster.provision.remote.edits.kept import swap_in
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.services.volume_data.incoming_data import DiscardIncoming, StageArchive
+from picluster.services.volume_data.remote.kept import swap_in
 
 pytestmark = pytest.mark.needs("root", "unshare")
 

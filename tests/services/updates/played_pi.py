@@ -22,8 +22,8 @@ from picluster.core.portable.processes import ProgramResult, capture
 from picluster.errors import ControlError
 from picluster.inventory.stored import load_installed
 from picluster.provision.nodes.requests import Reply
-from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import INVENTORY
 from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
 from picluster.runtime.places import log_path
 from picluster.services.health.answers import SILENCE, Answer

@@ -6,7 +6,7 @@ from picluster.agent.system.address_note import write_address_note
 from picluster.core.model.present_addresses import NOTE_NAME
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import load_installed
-from picluster.provision.remote.edits.places import INVENTORY
+from picluster.provision.remote.places import INVENTORY
 from picluster.runtime.system.network.addresses import use_present_addresses
 from picluster.runtime.unit_settings import Ports, UnitSettings, format_settings_lines
 from picluster.services.containers.install import format_container_unit

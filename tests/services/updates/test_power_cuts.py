@@ -13,7 +13,6 @@ import pytest
 
 from picluster.errors import DataElsewhereError
 from picluster.provision.remote.commands import Commands
-from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.steps.files import put_file
 from picluster.provision.versions import PartKind, Version, VersionPart
@@ -23,6 +22,7 @@ from picluster.services.updates.system.actions import finish_update
 from picluster.services.updates.system.data import SnapshotData
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.updater import Updater
+from picluster.volumes.remote.copies import open_descriptor
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.data_versions import check_version, read_version_mark
 from tests.loops import MISSING

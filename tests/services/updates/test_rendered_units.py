@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.model.services import drop_in_path
-from picluster.provision.remote.edits.places import INVENTORY
+from picluster.provision.remote.places import INVENTORY
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.containers.private_values import values_path
 from picluster.services.updates.items import FileItem, ImageItem

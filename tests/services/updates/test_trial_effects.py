@@ -17,7 +17,7 @@ from picluster.core.model.service_notes import note_path, seed_note_name
 from picluster.core.model.services import RunMode, Service
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
-from picluster.provision.remote.edits.places import INVENTORY
+from picluster.provision.remote.places import INVENTORY
 from picluster.services.rehearsals.system import update_rehearsal
 from picluster.services.updates.items import FileItem, ImageItem
 from picluster.services.updates.node_paths import FAILED, RUN, SKIPPED, run_path

@@ -11,10 +11,10 @@ from picluster.controller.edits.holdings import Holdings
 from picluster.core.conditions.reasons import Code
 from picluster.errors import VolumeError
 from picluster.inventory import load
-from picluster.provision.remote.delete_volume import delete_volume_data
-from picluster.provision.remote.edits import folders
-from picluster.provision.remote.edits.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT
+from picluster.provision.remote.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT
 from picluster.provision.versions import CONSENT, Version, stamp_name
+from picluster.volumes.remote import folders
+from picluster.volumes.remote.delete_volume import delete_volume_data
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 from picluster.volumes.system.folder_gate import admit_folders, check_and_mark_folders
 from tests.provision.remote.stage import Pretended

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 import picluster
+from picluster.controller.edits.remote import carry
 from picluster.core.system.programs import device_of, run
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits import carry
-from picluster.provision.remote.edits.copies import find_newest_data, list_applied
 from picluster.provision.remote.node import Node
+from picluster.volumes.remote.copies import find_newest_data, list_applied
 from picluster.volumes.rules.send_streams import pack_pieces, unpack_pieces
 from picluster.volumes.rules.snapshots import is_before, list_obsolete_snapshots
 from picluster.volumes.system.btrfs import VolumeFiles

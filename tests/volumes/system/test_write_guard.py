@@ -9,12 +9,12 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.provision.remote import delete_volume
-from picluster.provision.remote.edits import carry
-from picluster.provision.remote.edits.places import VOLUMES_ROOT
+from picluster.controller.edits.remote import carry
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import VOLUMES_ROOT
+from picluster.volumes.remote import delete_volume
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.immutable_folders import NOTES

@@ -59,11 +59,11 @@ from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.nodes.calls import send_quietly
-from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.provision.plan import NodePlan
 from picluster.services.builds.commands.lost_images import describe_lost_images
 from picluster.services.commands.saved_app_marks import send_saved_app_marks
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
+from picluster.volumes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.volumes.node_requests import GiveUpNewerData
 
 RETRY_ADVICE = "Then run picluster recover again"

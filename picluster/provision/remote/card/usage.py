@@ -16,10 +16,10 @@ from typing import Any
 
 from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.provision.remote.card.containers import list_containers
-from picluster.provision.remote.edits.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT, read_json_note
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT, read_json_note
 
 LOW_PERCENT = 90
 MOST_USERS = 3

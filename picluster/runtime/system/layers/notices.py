@@ -41,7 +41,7 @@ def note_layer_state(name: str, layers: str, *, is_on_card: bool) -> None:
 
 
 def _identify_layer(name: str, layer: str) -> str:
-    """Return the ID that `picluster.provision.remote.edits.kept_layers` gives to it."""
+    """Return the ID that `picluster.services.layers.remote.kept_layers` gives to it."""
     return hashlib.sha256(f"{name}/{layer}".encode(errors="replace")).hexdigest()[:8]
 
 

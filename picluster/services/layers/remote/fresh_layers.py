@@ -10,12 +10,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.provision.remote.edits import swap
-from picluster.provision.remote.edits.layer_usage import find_layer_on_card
-from picluster.provision.remote.edits.places import classify_mounts, locate_in_volume
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import classify_mounts, locate_in_volume
 from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
+from picluster.services.layers.remote.layer_usage import find_layer_on_card
+from picluster.volumes.remote import swap
 
 LARGE_BYTES = 100_000_000
 NOTICEABLE_BYTES = 1_000_000

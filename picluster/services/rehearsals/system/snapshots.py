@@ -10,8 +10,8 @@ from pathlib import Path
 from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
 from picluster.inventory.groups import ServiceGroup
-from picluster.provision.remote.edits.copies import find_newest_data
 from picluster.services.updates.node_paths import RUN
+from picluster.volumes.remote.copies import find_newest_data
 from picluster.volumes.system.btrfs import PLACE
 
 SCRATCH = Path(RUN, "rehearsal")

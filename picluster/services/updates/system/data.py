@@ -20,10 +20,11 @@ from pathlib import Path
 from picluster.core.model.backup import REFILLING_MARKER
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits import places, swap
-from picluster.provision.remote.edits.copies import list_applied, lock_spool
+from picluster.provision.remote import places
 from picluster.provision.versions import Version
 from picluster.services.updates.record import Phase, UpdateRecord, UpdateVolume
+from picluster.volumes.remote import swap
+from picluster.volumes.remote.copies import list_applied, lock_spool
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE, expires
 from picluster.volumes.system.btrfs_kernel import sync_file_system, take_snapshot
 from picluster.volumes.system.data_versions import MARK, read_version_mark

@@ -27,9 +27,9 @@ from picluster.core.private_values import Hider, replace_in_section
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory, load_installed, read_installed
 from picluster.provision.remote.card.expected_files import forget_files
-from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import INVENTORY
 from picluster.provision.remote.replicator import reload_replicator
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link, write_content

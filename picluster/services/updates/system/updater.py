@@ -27,8 +27,8 @@ from picluster.core.model.snapshot import ServiceView
 from picluster.core.system.programs import run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.inventory.stored import load_installed, read_installed
-from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.places import locate_in_volume
 from picluster.runtime.layer_places import is_replaced_by_update
 from picluster.services.health.home_pages import WorkingPage
 from picluster.services.updates.addresses import move_to_present_address

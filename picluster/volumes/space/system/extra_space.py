@@ -11,7 +11,7 @@ from pathlib import Path
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import LEAST_GROWN_MB
-from picluster.provision.remote.edits.copies import list_applied
+from picluster.volumes.remote.copies import list_applied
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE
 from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing

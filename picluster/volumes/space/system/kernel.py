@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from picluster.provision.remote.edits.copies import open_descriptor
+from picluster.volumes.remote.copies import open_descriptor
 from picluster.volumes.space.sizing import Chunk
 from picluster.volumes.system.btrfs_kernel import call_descriptor
 

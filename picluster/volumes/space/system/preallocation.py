@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from picluster.provision.remote.edits.copies import open_descriptor
+from picluster.volumes.remote.copies import open_descriptor
 from picluster.volumes.space.sizing import MIB
 from picluster.volumes.space.system import kernel
 

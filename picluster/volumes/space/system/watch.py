@@ -20,7 +20,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.core.system.programs import space_of
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits.copies import open_descriptor
+from picluster.volumes.remote.copies import open_descriptor
 from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing
 from picluster.volumes.space.sizing import Usage

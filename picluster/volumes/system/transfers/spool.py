@@ -1,4 +1,4 @@
-"""Stores small snapshots in a volume's spool, whose format is in `picluster.provision.remote.edits.copies`.
+"""Stores small snapshots in a volume's spool, whose format is in `picluster.volumes.remote.copies`.
 
 Applying a stream writes about 400 kB to the card, however little has changed. A record writes one block. Each record is the
 whole difference to the base, so records grow, and at some point applying is cheaper again.
@@ -18,7 +18,7 @@ from pathlib import Path
 
 from picluster.core.portable.atomic import sync_directory
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits import copies
+from picluster.volumes.remote import copies
 from picluster.volumes.rules.send_streams import count_freed_bytes
 from picluster.volumes.rules.snapshots import is_before, next_snapshot_name, turn_of
 from picluster.volumes.system.btrfs_kernel import sync_file_system

@@ -1,4 +1,4 @@
-"""Has nodes carry out the steps of `picluster.provision.remote.edits`."""
+"""Has nodes carry out the steps of `picluster.controller.edits.remote.carry`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from picluster.provision.software.unit_files import read_runtime_programs
 
 
 class EditStep(RemoteRequest[None]):
-    """One step of `picluster.provision.remote.edits.carry`."""
+    """One step of `picluster.controller.edits.remote.carry`."""
 
     do = "edit"
     step: ClassVar[str]

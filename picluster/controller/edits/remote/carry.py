@@ -19,9 +19,11 @@ from pathlib import Path
 from typing import Any
 
 from picluster.core.portable.atomic import sync_directory
-from picluster.provision.remote.edits import folders
-from picluster.provision.remote.edits.copies import find_newest_data, locate_spool
-from picluster.provision.remote.edits.places import (
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import lock_node
+from picluster.provision.remote.manifest import ensure_state_directory
+from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.places import (
     APPLIED_SETTINGS_FILE,
     INVENTORY,
     JOURNAL,
@@ -29,6 +31,7 @@ from picluster.provision.remote.edits.places import (
     OTHER_NAMES_FOLDER,
     RECORDS,
     REMOVED_VOLUMES_FILE,
+    SET_ASIDE,
     UNDONE_UPDATES_FILE,
     VOLUMES_ROOT,
     classify_mounts,
@@ -39,16 +42,13 @@ from picluster.provision.remote.edits.places import (
     read_json_note,
     write_json_note,
 )
-from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.manifest import ensure_state_directory
-from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
+from picluster.volumes.remote import folders
+from picluster.volumes.remote.closed_volumes import open_volume_data
 
 Request = dict[str, Any]
-SET_ASIDE = "_set-aside"
 SHARED_FILES = ("records.json", "records.new", "start.lists")
 """Files of all volumes, beside those that begin with the name of one."""
 DROP_IN = "/etc/systemd/system/{}.d/picluster-edit.conf"
@@ -243,38 +243,6 @@ def _open_source(node: Node, job: Request) -> Iterator[Path]:
             open_volume_data(node, disk, job["name"], job["kind"]) as folder,
         ):
             yield folder
-
-
-@contextmanager
-def open_volume_data(node: Node, folder: Path, name: str, kind: str) -> Iterator[Path]:
-    """Provide a directory with the newest data of the btrfs or DRBD volume whose files are in `folder`. It is mounted during
-    the block if necessary. `kind` is the suffix of its image file: `drbd` is mounted read-only, while `btrfs` has its spool
-    applied first, and raises Failure if it has no data."""
-    top = folder / name
-    file = folder / f"{name}.{kind}"
-    if kind == "drbd":
-        # DRBD has its own loop device, and its metadata after the file system. ext4 refuses a read-only device if it was
-        # not closed cleanly.
-        loop = node.commands.run("losetup", "--find", "--show", "--read-only", str(file))[-1]
-        try:
-            with mount_temporarily(node, loop, "ro", "-t", "ext4") as mount_point:
-                yield mount_point
-        finally:
-            node.commands.run("losetup", "--detach", loop)
-    elif top.is_mount() or not file.exists():
-        yield _require_newest_data(top, locate_spool(top))
-    else:
-        with mount_temporarily(node, str(file), "loop,noatime,nodiscard") as mounted:
-            yield _require_newest_data(mounted, locate_spool(top))
-
-
-def _require_newest_data(top: Path, spool: Path) -> Path:
-    """Return the folder with a mounted volume's newest data, after applying its spool. Raises Failure if there is none.
-    `top` is the volume's top folder, with `live` and the snapshots."""
-    newest = find_newest_data(top, spool).folder
-    if not newest.is_dir():
-        raise Failure(f"{top} has no data")
-    return newest
 
 
 def _set_aside(node: Node, volumes_folder: Path, names: list[str]) -> None:

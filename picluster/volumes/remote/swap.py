@@ -14,7 +14,7 @@ import shutil
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from picluster.provision.remote.edits.folders import MARK
+from picluster.volumes.remote.folders import MARK
 
 LONGEST_S = 86_400.0
 Run = Callable[..., object]

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
+import stat
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,7 @@ from picluster.provision.remote.steps.files import put_file
 INVENTORY = "/etc/picluster/cluster.toml"
 VOLUMES_ROOT = "/var/lib/picluster-volumes"
 RECORDS = f"{VOLUMES_ROOT}/records.json"
+SET_ASIDE = "_set-aside"
 JOURNAL = f"{STATE}/edit.json"
 UNDONE_UPDATES_FILE = f"{STATE}/undone-updates.json"
 APPLIED_SETTINGS_FILE = f"{STATE}/applied.json"
@@ -52,6 +55,16 @@ def has_files(folder: Path) -> bool:
         return any(file.name != "lost+found" for file in folder.iterdir())
     except (FileNotFoundError, NotADirectoryError):
         return False
+
+
+def list_files(files: Path) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield each file that has any content, by its path below the folder `files`. No link is followed."""
+    for folder, _, names in os.walk(files):
+        for name in names:
+            with suppress(FileNotFoundError):
+                status = Path(folder, name).lstat()
+                if status.st_size and stat.S_ISREG(status.st_mode):
+                    yield f"{folder[len(str(files)) :]}/{name}", status
 
 
 def locate_in_volume(top: Path, folder: str) -> Path:

@@ -12,9 +12,9 @@ from itertools import count
 from pathlib import Path
 
 from picluster.core.portable.atomic import replace_link
-from picluster.provision.remote.edits.kept_layers import ASIDE_PREFIX
-from picluster.provision.remote.edits.places import OTHER_NAMES_FOLDER
 from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.places import OTHER_NAMES_FOLDER
+from picluster.services.layers.remote.kept_layers import ASIDE_PREFIX
 
 LISTING = "picluster services kept"
 

@@ -12,19 +12,19 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits import earlier_images
-from picluster.provision.remote.edits.copies import read_attribute
-from picluster.provision.remote.edits.places import (
+from picluster.provision.remote.manifest import ensure_state_directory
+from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.places import (
     has_files,
     list_fstab_mounts,
     read_json_note,
     read_mount_table,
     write_json_note,
 )
-from picluster.provision.remote.manifest import ensure_state_directory
-from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, write_content
+from picluster.volumes.remote import earlier_images
+from picluster.volumes.remote.copies import read_attribute
 
 MARK = "user.picluster.folder"
 """An extended attribute (man 7 xattr). A file would keep PostgreSQL from taking the folder."""

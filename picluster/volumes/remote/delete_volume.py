@@ -14,8 +14,10 @@ from typing import Any
 from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.core.node_stores import Fate
 from picluster.core.portable.atomic import sync_directory
-from picluster.provision.remote.edits.folders import forget_folder
-from picluster.provision.remote.edits.places import (
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import lock_node
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import (
     RECORDS,
     REMOVED_VOLUMES_FILE,
     VOLUMES_ROOT,
@@ -24,13 +26,11 @@ from picluster.provision.remote.edits.places import (
     mount_temporarily,
     read_json_note,
 )
-from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
 from picluster.provision.remote.steps.stores import delete_owned
+from picluster.volumes.remote.folders import forget_folder
 
 DETACH_S = 10.0
 """The kernel detaches a loop device when the last program has closed it, such as udev."""

@@ -12,10 +12,9 @@ from typing import Any
 
 from picluster.core.node_stores import STORES, Fate
 from picluster.provision.remote.commands import CommandFailed
-from picluster.provision.remote.edits import earlier_images, folders
-from picluster.provision.remote.edits.copies import find_newest_data, read_attribute
-from picluster.provision.remote.edits.layer_usage import list_files
-from picluster.provision.remote.edits.places import (
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import (
     APPLIED_SETTINGS_FILE,
     INVENTORY,
     JOURNAL,
@@ -27,14 +26,15 @@ from picluster.provision.remote.edits.places import (
     classify_mounts,
     find_disk_device,
     has_files,
+    list_files,
     list_fstab_mounts,
     mount_temporarily,
     read_json_note,
 )
-from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.steps.stores import find_paths
+from picluster.volumes.remote import earlier_images, folders
+from picluster.volumes.remote.copies import find_newest_data, read_attribute
 
 ORDERS = "/var/lib/picluster-orders/service-orders"
 VALUES_FILE = ".picluster-values.json"

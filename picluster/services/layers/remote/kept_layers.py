@@ -14,11 +14,11 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Optional
 
-from picluster.provision.remote.edits import swap
-from picluster.provision.remote.edits.layer_usage import find_layer_on_card, list_files
-from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import list_files, locate_in_volume
+from picluster.services.layers.remote.layer_usage import find_layer_on_card
+from picluster.volumes.remote import swap
 
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 KIND = "outside-volumes"

@@ -8,7 +8,7 @@ Each piece stays on the file system of the data that it was, since a move there 
     FOLDER.before-edit               what was in the way of such a move
     PATH/.replaced-DATE              the folders that `services copy` has replaced; `.replaced-all-DATE`: all of the volume
 
-`picluster.provision.remote.edits.kept_layers` adds the layers of containers.
+`picluster.services.layers.remote.kept_layers` adds the layers of containers.
 A volume that has left the inventory is listed too, where it has stayed.
 """
 
@@ -21,11 +21,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits import kept_layers, restored_layers, swap
-from picluster.provision.remote.edits.carry import SET_ASIDE, open_volume_data
-from picluster.provision.remote.edits.folders import WRITER, read_writer_mark
-from picluster.provision.remote.edits.places import (
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import lock_node
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import (
     REMOVED_VOLUMES_FILE,
+    SET_ASIDE,
     VOLUMES_ROOT,
     classify_mounts,
     find_disk_device,
@@ -34,10 +35,11 @@ from picluster.provision.remote.edits.places import (
     mount_temporarily,
     read_json_note,
 )
-from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.lock import lock_node
-from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
+from picluster.services.layers.remote import kept_layers, restored_layers
+from picluster.volumes.remote import swap
+from picluster.volumes.remote.closed_volumes import open_volume_data
+from picluster.volumes.remote.folders import WRITER, read_writer_mark
 
 UPDATES = "/var/lib/picluster-updates"
 INCOMING = ".incoming"

@@ -5,18 +5,17 @@ from __future__ import annotations
 import os
 import posixpath
 import shutil
-import stat
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.card.containers import StoredContainer, list_containers
-from picluster.provision.remote.edits.caches import DATABASE, is_cache
-from picluster.provision.remote.edits.places import classify_mounts, locate_in_volume
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.places import classify_mounts, list_files, locate_in_volume
 from picluster.provision.remote.protocol import ControllerChannel
+from picluster.services.layers.remote.caches import DATABASE, is_cache
 
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 START_S = 10.0
@@ -65,16 +64,6 @@ def measure_layers(node: Node, layers: Mapping[str, Sequence[str]]) -> dict[str,
             if files.is_dir() and container.configuration.exists():
                 usage[container.name] = measure_layer(files, container, time.time())
     return usage
-
-
-def list_files(files: Path) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield each file of a layer that has any content, by its path in the container. No link is followed."""
-    for folder, _, names in os.walk(files):
-        for name in names:
-            with suppress(FileNotFoundError):
-                status = Path(folder, name).lstat()
-                if status.st_size and stat.S_ISREG(status.st_mode):
-                    yield f"{folder[len(str(files)) :]}/{name}", status
 
 
 def measure_layer(files: Path, container: StoredContainer, now_s: float) -> list[dict[str, Any]]:

@@ -1,1 +1,0 @@
-"""The part of a node in edits of the inventory that concern data (`picluster.controller.edits`)."""
