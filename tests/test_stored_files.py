@@ -161,6 +161,6 @@ def test_a_reset_does_nothing_where_it_cannot_undo_everything(tmp_path):
     with pytest.raises(
         Failure, match=r"a newer picluster has changed this node.*\(hologram\); reset the node with the newer version"
     ):
-        undo_manifest(StepContext(node, lambda _: None, lambda _: None, lambda: False), None)
+        undo_manifest(StepContext(node), None)
     assert ours.exists()
     assert (tmp_path / STATE.lstrip("/") / "manifest.jsonl").exists()

@@ -66,7 +66,7 @@ def _list_updates() -> int:
     """
     from picluster.provision.remote import failure, lock, node, step_context, updates  # noqa: PLC0415  as above
 
-    context = step_context.StepContext(node.Node(), lambda _line: None, lambda _line: None, lambda: False)
+    context = step_context.StepContext(node.Node())
     try:
         with lock.lock_node(context.node, "system-update"):
             print(json.dumps(updates.list_updates(context)))

@@ -52,9 +52,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
     """Handle the request `apply`: lock the node, store the blobs that follow the request, and execute its steps."""
     with lock_node(node, request.get("who", ""), needs_folders=any(map(_may_touch_folders, request["steps"]))):
         _receive_blobs(node, channel)
-        execute_steps(
-            StepContext(node, channel.report_output, channel.report_wait, channel.is_disconnected), channel, request["steps"]
-        )
+        execute_steps(StepContext(node), channel, request["steps"])
 
 
 def _may_touch_folders(step: dict[str, Any]) -> bool:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from picluster.provision.remote.manifest import Manifest
 from picluster.provision.remote.node import Node
 
@@ -11,15 +9,10 @@ from picluster.provision.remote.node import Node
 class StepContext:
     """The state that the steps of one request share."""
 
-    def __init__(
-        self, node: Node, emit: Callable[[str], None], wait: Callable[[str], None], gone: Callable[[], bool]
-    ) -> None:
-        """Read the node's manifest. `emit` reports a line of output, `wait` reports the reason for a delay, and `gone`
-        returns whether the controller has disconnected."""
+    def __init__(self, node: Node) -> None:
         self.node = node
-        self.emit = emit
-        self.wait = wait
-        self.gone = gone
+        self.emit = node.controller.report_output
+        self.wait = node.controller.report_wait
         self.manifest = Manifest(node)
         self.units_written = False
         """Whether systemd must read changed unit files."""

@@ -39,7 +39,7 @@ RUNTIME_PROGRAMS = ("/usr/local/libexec/picluster-step", "/usr/local/libexec/pic
 def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
     """Handle the request `undo`: lock the node, and undo all that picluster has changed on it."""
     with lock_node(node, request.get("who", "")):
-        undo_manifest(StepContext(node, channel.report_output, channel.report_wait, channel.is_disconnected), channel)
+        undo_manifest(StepContext(node), channel)
 
 
 def undo_manifest(context: StepContext, channel: ControllerChannel) -> None:

@@ -50,7 +50,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
     """Handle the request `updates`, whose `action` is to `list`, `download` or `install` package updates, or to `clean` old
     kernels away. The answer has the updates that are pending afterwards."""
     with lock_node(node, request.get("who", "")):
-        context = StepContext(node, channel.report_output, channel.report_wait, channel.is_disconnected)
+        context = StepContext(node)
         if request["action"] == "list":
             channel.send("updates", updates=list_updates(context))
         else:

@@ -154,7 +154,7 @@ def await_restores(node: Node, request: dict[str, Any]) -> None:
     """
     for path, program in request.get("programs", {}).items():
         if not node.locate(path).exists():
-            context = StepContext(node, lambda _line: None, lambda _reason: None, lambda: False)
+            context = StepContext(node)
             write_content(context, path, program.encode(), 0o755, f"{os.geteuid()}:{os.getegid()}")
     for service, (unit, text) in request["hold"].items():
         put_file(ensure_state_directory(node, "awaited") / service, unit.encode(), 0o644)

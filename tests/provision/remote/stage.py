@@ -24,6 +24,7 @@ from picluster.provision.remote import COMMAND, RequestEncoder, payload
 from picluster.provision.remote.apply import STEP_FUNCTIONS
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.node import STATE, Node
+from picluster.provision.remote.protocol import Controller
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.units import reload_systemd_if_needed
 from picluster.provision.software.standalone import LOADER
@@ -189,6 +190,9 @@ class Pretended:
             (self.programs / name).symlink_to(str(shutil.which(name)))
         self.said: list[str] = []
         self.waited: list[str] = []
+        self.controller = Controller()
+        self.controller.report_output = self.said.append
+        self.controller.report_wait = self.waited.append
 
     def play(self, name: str, text: str) -> None:
         """A program of that name does this from now on."""
@@ -218,10 +222,10 @@ class Pretended:
         return self.root / path.lstrip("/")
 
     def node(self) -> Node:
-        return Node(str(self.root), Commands(str(self.programs)))
+        return Node(str(self.root), Commands(str(self.programs)), self.controller)
 
     def work(self) -> StepContext:
-        return StepContext(self.node(), self.said.append, self.waited.append, lambda: False)
+        return StepContext(self.node())
 
     def do(self, *steps: Step) -> list[bool]:
         """As a run of its own; whether each changed anything."""

@@ -64,7 +64,7 @@ class System:
         monkeypatch.setenv("DPKG_ADMINDIR", str(self.root / "var/lib/dpkg"))
         monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
         self.node = Node(str(self.root), Commands())
-        self.context = StepContext(self.node, print, print, lambda: False)
+        self.context = StepContext(self.node)
         updates.list_updates(self.context)
 
     def interrupt(self, *arguments):

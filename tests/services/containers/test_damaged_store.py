@@ -38,7 +38,7 @@ def verify(pi):
 
 
 def fix(pi, names=("old", "other")):
-    discard_damage(StepContext(pi.node, print, print, bool), {"services": names})
+    discard_damage(StepContext(pi.node), {"services": names})
     for name in names:
         pi.up(name)
 
@@ -150,7 +150,7 @@ def load(pi, name, *archives):
     step = image_step(name, *map(Blob, archives))
     for part in step.parts:
         (ensure_state_directory(pi.node, "blobs") / part.digest).write_bytes(part.data)
-    load_image(StepContext(pi.node, print, print, bool), encode_step(step))
+    load_image(StepContext(pi.node), encode_step(step))
 
 
 def test_odd_layers_raise_no_alarm_and_one_wrong_byte_does(tmp_path):

@@ -55,7 +55,7 @@ def make_node(root, place, podman, *steps):
 
 def apply_steps(node, *steps):
     talk = SimpleNamespace(is_disconnected=lambda: False, report_start=print, report_done=print)
-    execute_steps(StepContext(node, print, print, talk.is_disconnected), talk, [encode_step(step) for step in steps])
+    execute_steps(StepContext(node), talk, [encode_step(step) for step in steps])
 
 
 @pytest.mark.slow

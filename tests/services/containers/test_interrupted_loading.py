@@ -102,7 +102,7 @@ class Pi(Commands):
         for part in step.parts:
             if part.digest not in list_stored_layers(self.node):
                 (blobs / part.digest).write_bytes(b"broken" if has_broken_top and part is step.parts[-1] else part.data)
-        context = StepContext(self.node, print, print, bool)
+        context = StepContext(self.node)
         load_image(context, encode_step(step))
         delete_image_blobs(context, [encode_step(step)])
 

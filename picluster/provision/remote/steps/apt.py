@@ -146,7 +146,7 @@ def wait_for_lock(context: StepContext) -> None:
             raise Failure(
                 f"{holder} has held dpkg's lock for {LOCK_TIMEOUT_S:.0f} s; check what it is doing, then run this again"
             )
-        if context.gone():
+        if context.node.controller.is_disconnected():
             raise Failure("the connection ended while waiting for dpkg's lock")
         if holder != reported_holder:
             context.wait(f"{holder} holds dpkg's lock")

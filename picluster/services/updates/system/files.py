@@ -184,7 +184,7 @@ class UpdateFiles:
 
     def _keep_originals(self, items: Iterable[Item]) -> None:
         """Save what the node had before picluster at each path that these items write, so that it can be restored."""
-        manifest = self._make_step_context().manifest
+        manifest = StepContext(self._node).manifest
         for item in items:
             if isinstance(item, FileItem) and item.content is not None:
                 manifest.record_original(item.path)
@@ -402,7 +402,7 @@ class UpdateFiles:
 
     def _install_items(self, items: Iterable[Item]) -> None:
         """Put these files, image links and stamps in place, and remember whether systemd has to reload its units."""
-        work = self._make_step_context()
+        work = StepContext(self._node)
         for item in items:
             self._install_item(work, item)
             # That holds for an unchanged file too, which may have been written just before an interruption.
@@ -436,10 +436,6 @@ class UpdateFiles:
         image_id = Path(target).name
         put_link(self._images / f"{service}{OLD}", target)
         self._node.commands.ask("podman", "tag", image_id, f"localhost/picluster-earlier:{image_id[:12]}", most_s=60.0)
-
-    def _make_step_context(self) -> StepContext:
-        """Return a context for running provisioning steps on this node, which reports nothing."""
-        return StepContext(self._node, lambda _line: None, lambda _reason: None, lambda: False)
 
     def _read_all_records(self, file_name: str) -> list[UpdateRecord]:
         """Return the records with this file name, such as open.json, of all groups on the node."""

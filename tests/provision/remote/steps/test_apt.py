@@ -15,8 +15,7 @@ import pytest
 
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import STATE
-from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.apt import install_packages, remove_packages
+from picluster.provision.remote.steps.apt import remove_packages
 from picluster.provision.remote.steps.dpkg import DpkgRecords, describe_dpkg_lock_holder
 from picluster.provision.steps import InstallPackages
 from tests.provision.remote.stage import Pretended
@@ -135,16 +134,16 @@ def test_whoever_has_the_lock_is_named_and_waited_for(node: Pretended) -> None:
             assert process.stdin is not None
             process.stdin.close()
 
-        work = StepContext(node.node(), node.said.append, released, lambda: False)
-        assert install_packages(work, {"names": ["zsh"]})
+        node.controller.report_wait = released
+        assert node.do(InstallPackages(("zsh",))) == [True]
         assert node.waited == [f"unattended-upgr (process {process.pid}) holds dpkg's lock"]
 
 
 def test_nobody_waits_for_a_lock_in_vain_when_the_controller_is_gone(node: Pretended) -> None:
     with held(node.put(LOCK, "")):
-        work = StepContext(node.node(), node.said.append, node.waited.append, lambda: True)
+        node.controller.is_disconnected = lambda: True
         with pytest.raises(Failure, match="the connection ended while waiting"):
-            install_packages(work, {"names": ["zsh"]})
+            node.do(InstallPackages(("zsh",)))
     assert node.log == []
 
 

@@ -94,7 +94,7 @@ def look(node):
 
 
 def do(node, content, serial=""):
-    return format_disk(StepContext(node, print, print, lambda: False), encode_step(FormatDisk(serial or SERIAL, content)))
+    return format_disk(StepContext(node), encode_step(FormatDisk(serial or SERIAL, content)))
 
 
 @real

@@ -44,7 +44,7 @@ def look(node):
 
 
 def erase(node, content):
-    return format_disk(StepContext(node, print, print, lambda: False), encode_step(FormatDisk(SERIAL, content)))
+    return format_disk(StepContext(node), encode_step(FormatDisk(SERIAL, content)))
 
 
 def test_a_mounted_partition_is_named_and_never_erased(node, disk, tmp_path):
