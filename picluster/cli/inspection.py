@@ -64,7 +64,8 @@ def _list_updates() -> int:
 
     In that case the controller asks again as root, and learns the reason.
     """
-    from picluster.provision.remote import failure, lock, node, step_context, updates  # noqa: PLC0415  as above
+    from picluster.power.remote import updates  # noqa: PLC0415  as above
+    from picluster.provision.remote import failure, lock, node, step_context  # noqa: PLC0415  as above
 
     context = step_context.StepContext(node.Node())
     try:

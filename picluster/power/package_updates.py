@@ -27,7 +27,7 @@ class Package:
 
 @frozen_dataclass
 class PendingUpdates:
-    """The state of a node's package updates, as `picluster.provision.remote.updates` found it."""
+    """The state of a node's package updates, as `picluster.power.remote.updates` found it."""
 
     packages: tuple[Package, ...] = ()
     held_back: tuple[str, ...] = ()

@@ -47,7 +47,7 @@ COUNT_SECURITY_UPDATES = (
     " n += $2 ~ /^raspberrypi-kernel$/ || (rebuilt && ($2 ~ /^linux-image-/ || (new ~ /deb[0-9]+u/ && new != old)))} "
     "/ upgraded, / {ok=1} END {if (ok) print n+0}'"
 )
-"""A shell line that counts security updates by the rule of `picluster.provision.remote.updates`. It prints nothing if apt
+"""A shell line that counts security updates by the rule of `picluster.power.remote.updates`. It prints nothing if apt
 fails. apt's settings allow no double quotes."""
 
 

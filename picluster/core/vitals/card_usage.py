@@ -27,7 +27,7 @@ SENTENCES = {
     "other": "Other files take {size}{where}. Delete any you do not need: picluster ssh {node}",
     "uncounted": f"{{size}} could not be counted, or are in deleted files that are still open: {AS_ROOT} du -xh -t 500M /",
 }
-"""The sentence for each kind of use that `picluster.provision.remote.card.usage` reports."""
+"""The sentence for each kind of use that `picluster.monitoring.remote.card_usage` reports."""
 
 
 @frozen_dataclass

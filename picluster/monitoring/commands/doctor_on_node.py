@@ -24,8 +24,9 @@ from picluster.monitoring.doctor.evidence import (
     list_probe_targets,
     parse_examined_node,
 )
+from picluster.monitoring.remote import diagnostics
 from picluster.provision.facts import read_facts
-from picluster.provision.remote import diagnostics, facts
+from picluster.provision.remote import facts
 from picluster.provision.remote.node import Node
 
 

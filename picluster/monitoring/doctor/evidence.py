@@ -110,7 +110,7 @@ class SecurityUpdates:
 
 @frozen_dataclass
 class Signs:
-    """What `picluster.provision.remote.diagnostics` found."""
+    """What `picluster.monitoring.remote.diagnostics` found."""
 
     answers: tuple[ArpProbe, ...] | None = None
     """The ARP probe of each interface; None if the node program may not send ARP."""
@@ -281,7 +281,7 @@ class Evidence:
 
 
 def list_probe_targets(inventory: Inventory | None, network: Network | None = None) -> dict[str, tuple[str, ...]]:
-    """Return what the nodes should probe, as arguments of `picluster.provision.remote.diagnostics`.
+    """Return what the nodes should probe, as arguments of `picluster.monitoring.remote.diagnostics`.
 
     These are the IPv4 addresses of the cluster's machines, the floating addresses, and the folders that the cluster shares.
     """

@@ -1,4 +1,4 @@
-"""The requests that read, test and change a node's own firewall. `picluster.provision.remote.firewall` answers most."""
+"""The requests that read, test and change a node's own firewall. `picluster.provision.firewall.remote` answers most."""
 
 from __future__ import annotations
 

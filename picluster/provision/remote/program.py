@@ -21,10 +21,10 @@ from picluster.provision.software.standalone_loader import ModuleFinder
 
 HANDLER_MODULES = {
     "facts": "picluster.provision.remote.facts",
-    "examine": "picluster.provision.remote.diagnostics",
+    "examine": "picluster.monitoring.remote.diagnostics",
     "apply": "picluster.provision.remote.apply",
     "undo": "picluster.provision.remote.undo",
-    "updates": "picluster.provision.remote.updates",
+    "updates": "picluster.power.remote.updates",
     "volume_file": "picluster.services.volume_data.remote.volume_file",
     "holdings": "picluster.volumes.remote.holdings",
     "edit": "picluster.controller.edits.remote.carry",
@@ -32,8 +32,8 @@ HANDLER_MODULES = {
     "layer_usage": "picluster.services.layers.remote.layer_usage",
     "delete_volume": "picluster.volumes.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
-    "firewall": "picluster.provision.remote.firewall.state",
-    "probe": "picluster.provision.remote.firewall.probes",
+    "firewall": "picluster.provision.firewall.remote.state",
+    "probe": "picluster.provision.firewall.remote.probes",
 }
 """The module that answers each request, with its function `serve(channel, node, request)`."""
 TERMINATION_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from picluster.provision.firewall.remote.state import list_ruleset
 from picluster.provision.remote.commands import Commands
-from picluster.provision.remote.firewall.state import list_ruleset
 from picluster.provision.remote.node import Node
 
 GROUPS = Path("/sys/fs/cgroup")

@@ -14,8 +14,8 @@ import pytest
 
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.monitoring.remote.diagnostics import collect_evidence
 from picluster.provision.remote.arp import probe_by_arp
-from picluster.provision.remote.diagnostics import collect_evidence
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.node import Node
 from tests.discovery.system.surroundings_scene import BOARD, BOX, OWN, PI, PLACES, switch_with_boards

@@ -10,7 +10,7 @@ import subprocess
 import pytest
 
 from picluster.lab.booted.apt_repository import build_repository
-from picluster.provision.remote import updates
+from picluster.power.remote import updates
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node

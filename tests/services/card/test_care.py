@@ -8,10 +8,10 @@ import time
 from contextlib import suppress
 
 import pytest
+from picluster.monitoring.remote.card_usage import find_largest_consumers
 
 from picluster.core.vitals.card_usage import SENTENCES, describe_card_usage
 from picluster.provision.remote.card.spare_file import NAME, SPARE_BYTES
-from picluster.provision.remote.card.usage import find_largest_consumers
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
 from picluster.provision.remote.lock import lock_node

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 
 from picluster.core.model.containers import container_unit_name
 from picluster.core.portable.atomic import write_atomically
+from picluster.monitoring.remote.card_usage import find_largest_consumers, is_low_on_space
 from picluster.provision.remote.card.containers import list_containers, remove_container
 from picluster.provision.remote.card.spare_file import fill_spare_file
-from picluster.provision.remote.card.usage import find_largest_consumers, is_low_on_space
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.runtime.layer_places import MARK, SET_ASIDE

@@ -16,10 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from picluster.monitoring.remote.card_usage import find_largest_consumers, is_low_on_space
+from picluster.monitoring.remote.dhcp import request_dhcp_offers
 from picluster.provision.remote.agent_status import ask_status
 from picluster.provision.remote.arp import probe_by_arp
-from picluster.provision.remote.card.usage import find_largest_consumers, is_low_on_space
-from picluster.provision.remote.dhcp import request_dhcp_offers
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel

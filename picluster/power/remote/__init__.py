@@ -1,0 +1,1 @@
+"""What the controller calls on a node to update its system."""

@@ -1,0 +1,1 @@
+"""What the controller calls on a node to read and test its own firewall."""

@@ -1,1 +1,0 @@
-"""Reads a node's own firewall, and tests it with packets from other nodes."""
