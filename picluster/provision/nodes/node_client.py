@@ -63,7 +63,7 @@ class GetFacts(RemoteRequest[Facts]):
 
 
 class Examine(RemoteRequest[Examination]):
-    """Get the facts, and the signs for `picluster doctor`. `picluster.monitoring.remote.diagnostics` documents the fields."""
+    """Get the facts, and the signs for `picluster doctor`."""
 
     do = "examine"
     question: FactsQuery

@@ -8,9 +8,9 @@ import time
 from contextlib import suppress
 
 import pytest
-from picluster.monitoring.remote.card_usage import find_largest_consumers
 
 from picluster.core.vitals.card_usage import SENTENCES, describe_card_usage
+from picluster.monitoring.remote.card_usage import find_largest_consumers
 from picluster.provision.remote.card.spare_file import NAME, SPARE_BYTES
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
