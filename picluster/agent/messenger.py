@@ -17,10 +17,10 @@ from picluster.core.conditions.previous_release import format_node_note, parse_n
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import ALL_DESCRIPTORS, Datagrams
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event
 from picluster.core.model.inventory import Inventory, Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import (
     Bundle,

@@ -41,7 +41,7 @@ from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.options import flag, option
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.system.child_command import ChildCommand
+from picluster.core.portable.children import ChildCommand
 from picluster.dashboard.actions import ClusterActions, CommandArguments
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.commands.status import EXIT_CODES

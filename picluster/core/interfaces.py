@@ -13,11 +13,10 @@ from typing import Protocol
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.reasons import Reason
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.executor_messages import Answer, Request
 from picluster.core.model.inventory import FloatingAddress, IPAddress
-from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.local_network import DiscoveredAgent, NetworkInterface
 from picluster.core.model.messages import TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder
 from picluster.core.signal_orders import Order

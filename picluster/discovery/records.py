@@ -22,9 +22,9 @@ import re
 from collections.abc import Iterable, Mapping
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import IPAddress, Role
+from picluster.core.model.local_network import DiscoveredAgent
 
 SERVICE_TYPE = "_picluster._udp.local."
 MOST_ADDRESSES = 8

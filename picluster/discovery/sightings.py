@@ -15,9 +15,9 @@ from itertools import chain, islice
 from typing import TypeVar
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 
 FORGET_NS = 600 * 1_000_000_000
 """A sighting expires after this long. Running agents are sighted about every two minutes, so five sightings in a row may be

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.model.messages import Claim, Grant, Heartbeat
 from picluster.core.model.snapshot import Health, NodeState
 from picluster.failover.wire import WireFault

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from picluster.agent.messenger import OBSERVER_HINTS, Identity, Messenger
 from picluster.core.interfaces import ALL_DESCRIPTORS
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.model.messages import Heartbeat
 from picluster.discovery.records import encode_text, parse_agent_records
 from picluster.discovery.sightings import MOST_OBSERVERS

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from tests.agent.support.workbench import HOMES, MS, STRANGER, Bench, Puppet
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from picluster.cli.command_line import parse_line
 from picluster.core.model.services import Exit
-from picluster.core.system.child_command import ChildCommand
+from picluster.core.portable.children import ChildCommand
 from picluster.dashboard.exit_logs import NEEDS_AN_ANSWER, WAITING, ExitLogs
 from tests.patience import until
 

@@ -9,7 +9,7 @@ from hypothesis import given, strategies
 from picluster.core.model.events import Severity
 from picluster.core.model.messages import Cause
 from picluster.core.model.snapshot import EventView, MoveView
-from picluster.core.texts.moves import describe_move, format_gap, format_outage
+from picluster.core.texts.services import describe_move, format_gap, format_outage
 from picluster.dashboard.navigation import Navigation, Page, row_key
 from picluster.dashboard.screen import View
 from tests.dashboard.example import SCENES, past_of

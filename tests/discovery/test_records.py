@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.discovery.records import (
     LONGEST_TEXT,
     MOST_ADDRESSES,

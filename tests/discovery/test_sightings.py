@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.discovery.sightings import FORGET_NS, MOST_CLUSTERS, MOST_HINTS, MOST_OBSERVERS, MOST_STRANGERS, SightingTable
 
 NODES = ("pi1", "pi2", "pi3")

@@ -3,10 +3,10 @@
 import pytest
 
 from picluster.core.interfaces import ForeignClaim
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.failover.effects import Emit
 from picluster.failover.event_text import make_address_in_use_event, make_conflict_event
 from picluster.failover.former_owner import excuse_former_owner

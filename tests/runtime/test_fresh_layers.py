@@ -10,8 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, make_reason, parse_reasons
 from picluster.provision.remote.node import Node
 from picluster.runtime.layer_places import FRESH_REQUESTS, SET_ASIDE
 from picluster.services.layers.remote.kept_layers import find_layers, forget_notice, stage_files

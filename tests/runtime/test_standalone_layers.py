@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, make_reason, parse_reasons
 from picluster.runtime.layer_places import LAST_NODE, SET_ASIDE
 from tests.podman import input_of, own_podman, unit_of
 from tests.runtime.test_layers import pytestmark  # noqa: F401

@@ -4,8 +4,7 @@ import socket
 
 import pytest
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, make_reason, parse_reasons
 from picluster.core.conditions.services import choose_fix
 from picluster.core.model.service_notes import note_path, port_note_name
 from picluster.provision.versions import STAMPS, Version, VersionPorts, stamp_name

@@ -2,8 +2,7 @@
 
 import re
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import SENTENCES, Code, Reason, describe_reasons
+from picluster.core.conditions.reasons import SENTENCES, Code, Reason, describe_reasons, parse_reasons
 
 PATTERNS = {
     code: "(.+?)".join(map(re.escape, sentence.split("{}")))

@@ -14,8 +14,7 @@ from picluster.core.model.services import Exit, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceNodeView, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.exits import describe_exit
-from picluster.core.texts.moves import describe_move
-from picluster.core.texts.services import describe_stop
+from picluster.core.texts.services import describe_move, describe_stop
 
 _STATE_MESSAGES = {
     NodeState.STANDBY: (Severity.INFO, "is on standby"),

@@ -10,14 +10,14 @@ from picluster.core.conditions.boards import list_board_conditions, merge_board_
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.judgements import Effect, judge_condition, make_condition
 from picluster.core.conditions.link_faults import describe_link_faults
-from picluster.core.conditions.lost_nodes import advise_on_lost_node
-from picluster.core.conditions.only_copies import list_only_copy_conditions
 from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
 from picluster.core.frozen import replace
 from picluster.core.model.events import Severity
+from picluster.core.model.inventory import Role
 from picluster.core.model.serialization import Plain, to_plain
-from picluster.core.model.snapshot import ClusterSnapshot, NodeView
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, ServiceView
+from picluster.core.only_copy_kinds import OnlyCopyKind
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.texts.maintenance import FORGOTTEN_S, describe_maintenance_duration
 
@@ -26,6 +26,13 @@ MAX_LINK_FAULTS = 3
 """The most broken links between nodes that are listed singly. One bad switch causes many."""
 _latest_result: deque[tuple[ClusterSnapshot, tuple[Condition, ...]]] = deque(maxlen=1)
 """Callers ask many times about one snapshot, and `lru_cache` would hash all of it each time."""
+
+LOST_S = 86_400.0
+ONLY_COPY_CONTENTS = {
+    OnlyCopyKind.NOT_COPIED.value: "changes that never reached the other Pis",
+    OnlyCopyKind.FAILED_UPDATE.value: "what a failed update wrote",
+    OnlyCopyKind.ROLLED_BACK.value: "the changes that a rollback undid",
+}
 
 
 def list_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
@@ -55,7 +62,7 @@ def _collect_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
         *_check_maintenance(snapshot),
         *_check_addresses(snapshot),
         *list_service_conditions(snapshot),
-        *list_only_copy_conditions(snapshot),
+        *_list_only_copy_conditions(snapshot),
         *_check_links(snapshot),
     ]
     all_conditions += (
@@ -204,3 +211,64 @@ def _check_links(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     if omitted_texts := texts[MAX_LINK_FAULTS:]:
         texts = (*texts[:MAX_LINK_FAULTS], f"{len(omitted_texts)} more links between nodes are down")
     yield from (make_condition(ConditionKind.LINK_BROKEN, "", text) for text in texts)
+
+
+def advise_on_lost_node(node: NodeView, snapshot: ClusterSnapshot) -> tuple[str, str] | None:
+    """Return the advice and its command if the node has been off for a day, and a spare Pi could take its replicas or its
+    vote. Without a majority, no node can be removed."""
+    if not (snapshot.quorum.is_held and _is_off_for_a_day(node, snapshot)):
+        return None
+    well = [one for one in snapshot.nodes if one.role is Role.MEMBER and one.state in (NodeState.READY, NodeState.HOLDER)]
+    for_replicas = any(_could_stand_in(one.name, node.name, view, snapshot) for one in well for view in snapshot.services)
+    for_vote = node.voter and any(not one.voter for one in well)
+    if not (for_replicas or for_vote):
+        return None
+    duties = join_with_and([duty for duty, applies in (("replicas", for_replicas), ("vote", for_vote)) if applies])
+    return f"If it is permanently off, hand its {duties} to the other Pis", f"picluster node remove {node.name} --gone"
+
+
+def _is_off_for_a_day(node: NodeView, snapshot: ClusterSnapshot) -> bool:
+    """Agents that have restarted since then have never heard it. Only for a voter does each heartbeat show that."""
+    if node.state not in (NodeState.SILENT, NodeState.LEFT):
+        return False
+    if node.heard_s is not None:
+        return node.heard_s >= LOST_S
+    return node.voter and min((one.uptime_s for one in snapshot.nodes if one.uptime_s is not None), default=0.0) >= LOST_S
+
+
+def _could_stand_in(spare: str, dead: str, service: ServiceView, snapshot: ClusterSnapshot) -> bool:
+    """Tell whether the service lacks its replica on the dead node, and the spare one lacks only a place in its `nodes`."""
+    floating = snapshot.find_address(service.address)
+    has_one_copy = any(reason.code is Code.ONE_COPY for reason in service.running_reasons)
+    if floating is None or dead not in floating.candidates or not has_one_copy:
+        return False
+    if spare not in floating.candidates:
+        return bool(service.app)
+    report = service.report_of(spare)
+    homes = report.find_reason(Code.DATA_ONLY_ON) if report else None
+    return homes is not None and dead in homes.value().split(" and ")
+
+
+def _list_only_copy_conditions(snapshot: ClusterSnapshot) -> Iterator[Condition]:
+    """Yield one condition for each app with data that was set aside and exists nowhere else, until the owner deletes it.
+
+    It is a warning unless the owner's own commands set it all aside.
+    """
+    kinds_by_app: dict[str, dict[str, list[str]]] = {}
+    for node in snapshot.nodes:
+        for only_copy in node.only_copies:
+            kinds_by_app.setdefault(only_copy.app, {}).setdefault(node.name, []).append(only_copy.kind)
+    for app, kinds_by_node in kinds_by_app.items():
+        holdings = (
+            f"{node} has set aside {join_with_and([ONLY_COPY_CONTENTS.get(kind, 'data') for kind in kinds])}"
+            for node, kinds in kinds_by_node.items()
+        )
+        yield make_condition(
+            ConditionKind.DATA_SET_ASIDE,
+            app,
+            f"{app}: {'; '.join(holdings)}",
+            "To restore or delete that data",
+            f"picluster services kept {app}",
+            is_severe=any(OnlyCopyKind.NOT_COPIED.value in kinds for kinds in kinds_by_node.values()),
+            nodes=tuple(kinds_by_node),
+        )

@@ -1,10 +1,16 @@
-"""Why a service or a node is in its state: a code with values. Programs decide by the code, and people read its sentence."""
+"""Why a service or a node is in its state: a code with values. Programs decide by the code, and people read its sentence.
+
+The programs of a node also tell each other reasons about a service or a volume, as JSON in files.
+"""
 
 from __future__ import annotations
 
 import enum
+import json
 import math
 from collections.abc import Iterable
+from contextlib import suppress
+from functools import lru_cache
 from itertools import chain, repeat
 
 from picluster.core.frozen import frozen_dataclass
@@ -257,3 +263,32 @@ class HasReasons:
             if cause.code in codes:
                 return cause
         return None
+
+
+class ReportWithNote(HasReasons):
+    """A base for reports, which have their reasons twice: as codes, and as the note for people."""
+
+    __slots__ = ()
+    note: str
+
+    def __post_init__(self) -> None:
+        """Derive the note from the reasons. A note without reasons gets the code `OTHER`."""
+        if self.reasons:
+            object.__setattr__(self, "note", describe_reasons(self.reasons))
+        elif self.note:
+            object.__setattr__(self, "reasons", (Reason(Code.OTHER, (self.note,)),))
+
+
+def encode_reasons(*reasons: Reason | None) -> str:
+    """Encode the reasons as JSON for a file that `parse_reasons` parses. Return "" if there are none."""
+    entries = [[reason.code.value, *reason.values] for reason in reasons if reason is not None]
+    return json.dumps(entries) if entries else ""
+
+
+@lru_cache(maxsize=256)
+def parse_reasons(note: str) -> tuple[Reason, ...]:
+    """Parse JSON from `encode_reasons`. Any other text gets the code `OTHER`."""
+    if note.startswith('[["'):
+        with suppress(ValueError, TypeError):
+            return tuple(Reason(Code(code), tuple(map(str, values))) for code, *values in json.loads(note))
+    return (Reason(Code.OTHER, (note,)),) if note else ()

@@ -14,7 +14,6 @@ from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, judge_takeover_rehearsal
 from picluster.core.conditions.service_health import is_well
 from picluster.core.conditions.sites import EVERY_SITE
-from picluster.core.conditions.successor_memory import find_memory_shortages
 from picluster.core.conditions.successors import (
     LAST_MAJORITY,
     Succession,
@@ -22,9 +21,11 @@ from picluster.core.conditions.successors import (
     predict_service_succession,
 )
 from picluster.core.conditions.volume_status import advise_on_space
-from picluster.core.frozen import replace
+from picluster.core.frozen import frozen_dataclass, replace
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.events import Severity
-from picluster.core.model.services import Rehearsal
+from picluster.core.model.readable_sizes import format_size
+from picluster.core.model.services import Rehearsal, RunMode
 from picluster.core.model.snapshot import (
     CHANGING_STATES,
     Availability,
@@ -111,7 +112,7 @@ def list_service_conditions(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         if parts[0].kind is not ConditionKind.SERVICE_CHANGING or parts[0].subject not in down_apps:
             yield _merge_conditions(parts)
     yield from _check_successors(snapshot)
-    for shortage in find_memory_shortages(snapshot):
+    for shortage in _find_memory_shortages(snapshot):
         advice = MEMORY_ADVICE
         names = shortage.names
         services = tuple(view.name for view in shortage.services)
@@ -401,6 +402,48 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             continue
         conditions_by_key.setdefault(condition.key, []).append(replace(condition, services=services))
     yield from map(_merge_conditions, conditions_by_key.values())
+
+
+@frozen_dataclass
+class MemoryShortage:
+    """A successor's lack of memory for all the services that would move to it at once from one node."""
+
+    holder: str
+    successor: str
+    services: tuple[ServiceView, ...]
+    free_mb: int
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the apps and lone services that would move, those with the most memory first."""
+        by_size = sorted(self.services, key=lambda service: -(service.memory_mb or 0))
+        return tuple(dict.fromkeys(service.app_name for service in by_size))
+
+    @property
+    def needed_mb(self) -> int:
+        """The memory that all the moving services use together."""
+        return sum(service.memory_mb or 0 for service in self.services)
+
+    def __str__(self) -> str:
+        needed = format_size(self.needed_mb * MEGABYTE)
+        free = format_size(self.free_mb * MEGABYTE)
+        need = f"{self.successor} needs {needed} of memory for {join_with_and(self.names)}"
+        return f"If {self.holder} fails, {need}, but has {free} free"
+
+
+def _find_memory_shortages(snapshot: ClusterSnapshot) -> Iterator[MemoryShortage]:
+    """Yield each case in which a node has too little free memory for the services that it would take over from another."""
+    services_by_move: dict[tuple[str, str], list[ServiceView]] = {}
+    for service in snapshot.services:
+        if service.memory_mb and service.run is RunMode.ONCE and len(service.runs_on) == 1:
+            services_by_move.setdefault(
+                (service.runs_on[0], predict_service_succession(snapshot, service).successor), []
+            ).append(service)
+    free_mb = {node.name: node.free_memory_mb for node in snapshot.nodes if node.free_memory_mb is not None}
+    for (holder, successor), services in services_by_move.items():
+        shortage = MemoryShortage(holder, successor, tuple(services), free_mb.get(successor, 0))
+        if successor in free_mb and shortage.needed_mb > shortage.free_mb:
+            yield shortage
 
 
 def _merge_conditions(parts: Sequence[Condition]) -> Condition:

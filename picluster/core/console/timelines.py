@@ -9,7 +9,7 @@ from picluster.core.conditions.workloads import list_workloads
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.measures import NS_PER_MS, NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeState
-from picluster.core.texts.moves import measure_gap_ms
+from picluster.core.texts.services import measure_gap_ms
 
 KEPT_NS = 300 * NS_PER_S
 NOBODY = ""

@@ -8,6 +8,8 @@ import re
 from collections.abc import Sequence
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.endpoint import Endpoint
+from picluster.core.model.inventory import Role
 
 CONTAINER_BRIDGE = re.compile(r"(?:cni-)?podman\d+|docker\d+|docker_gwbridge|br-[0-9a-f]{12}")
 
@@ -42,6 +44,21 @@ class MdnsService:
     port: int
     text: bytes = b""
     """The data of its TXT record."""
+
+
+@frozen_dataclass
+class DiscoveredAgent:
+    """An agent announced by mDNS. The announcement is not authenticated, and the agent may have ended since."""
+
+    node: str
+    cluster: str
+    role: Role
+    version: str
+    endpoints: tuple[Endpoint, ...]
+    """Empty when it withdrew its announcement."""
+    incarnation: int = 0
+    """The run of the node's agent: it distinguishes a restart from two machines with the same name. 0 where it is not
+    known."""
 
 
 @frozen_dataclass

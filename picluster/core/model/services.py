@@ -7,8 +7,7 @@ from collections.abc import Iterable
 from dataclasses import field
 
 from picluster.core.app_marks import AppMark
-from picluster.core.conditions.notes import ReportWithNote
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, ReportWithNote, make_reason
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.containers import DATABASE_FOLDERS, Container, Layer, Mount, Port, Seed, Volume, is_within
 from picluster.core.stop_owners import StopOwner

@@ -11,9 +11,8 @@ from collections.abc import Iterable, Iterator
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import KINDS, Effect, Judgement, judge_kind, judge_reasons
-from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.previous_release import parse_node_note, parse_sentence
-from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.conditions.reasons import Code, Reason, ReportWithNote
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.local_names import LocalName
 from picluster.core.majority import GATEWAY, electorate_of, is_majority

@@ -2,6 +2,10 @@
 
 The command has its own terminal (pty(7)), so that it can ask for a password. Windows has none for such a purpose: there it
 asks through its output, and reads the answer from a pipe (`picluster.core.portable.console`).
+
+The dashboard runs commands of picluster in this way. In one process, SSH connections and measurements would disturb the
+drawing, and the drawing would disturb them. Ctrl-C on the real terminal does not reach the command. `TERM` is `dumb`, so
+that it prints plain lines.
 """
 
 from __future__ import annotations
@@ -12,8 +16,9 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 from picluster.core.portable.console import ANSWERS_BY_PIPE, HIDDEN_MARK
@@ -21,6 +26,10 @@ from picluster.core.portable.processes import OWN_PROCESS_GROUP
 
 CHUNK_BYTES = 65_536
 LAST_OUTPUT_S = 1.0
+Ask = Callable[[str, bool], str]
+"""Asks the user; True: the answer must not be shown. Raises AccessError without an answer."""
+
+POLL_INTERVAL_S = 0.1
 
 
 class PipedChild:
@@ -127,3 +136,75 @@ def _read_available(descriptor: int) -> bytes:
         while chunk := os.read(descriptor, CHUNK_BYTES):
             received += chunk
     return received
+
+
+class ChildCommand:
+    """Starts the command. All methods except `wait` return at once."""
+
+    def __init__(self, arguments: Sequence[str], program: Sequence[str], kind: type[Child | PipedChild] = Child) -> None:
+        """Start the program with these arguments, as a child whose output is plain and unbuffered."""
+        environment = {**os.environ, "PYTHONUNBUFFERED": "1", "PYTHONIOENCODING": "utf-8", "TERM": "dumb"}
+        self._child = kind([*program, *arguments], environment)
+        self._output = b""
+        self._terminal_output = b""
+
+    def output_lines(self) -> Sequence[str]:
+        """Return all complete lines that the command has printed so far, on standard output and standard error."""
+        has_ended = self.code is not None  # read before the output, so that its last lines are not missed
+        self._collect_output()
+        complete_output = self._output if has_ended else self._output[: self._output.rfind(b"\n") + 1]
+        return complete_output.decode(errors="replace").splitlines()
+
+    @property
+    def question(self) -> str:
+        """The question that the command waits on, or "". That is an unfinished line that ends with a blank, on its terminal
+        or at the end of its output."""
+        if self.code is not None:
+            return ""
+        self._collect_output()
+        lines = (output.rpartition(b"\n")[2].decode(errors="replace") for output in (self._terminal_output, self._output))
+        return next((line for line in lines if line.strip() and line.endswith(" ")), "")
+
+    @property
+    def is_secret(self) -> bool:
+        """Whether the answer must not be shown."""
+        return self._child.is_secret
+
+    def answer(self, text: str) -> None:
+        """Answer the present question, and forget its text, so that it is no longer open."""
+        self._terminal_output = b""
+        self._output = self._output[: self._output.rfind(b"\n") + 1]
+        self._child.answer(f"{text}\n".encode())
+
+    @property
+    def code(self) -> int | None:
+        """The command's exit code, or None while it runs."""
+        return self._child.process.poll()
+
+    def interrupt(self) -> None:
+        """Send the command Ctrl-C."""
+        self._child.interrupt()
+
+    def wait(self, emit: Callable[[str], None], ask: Ask) -> int:
+        """Wait for the command's end and return its exit code. Pass its output to `emit`, its questions to `ask`, and Ctrl-C
+        to the command."""
+        emitted_count = 0
+        while True:
+            code = self.code
+            lines = self.output_lines()
+            for line in lines[emitted_count:]:
+                emit(line)
+            emitted_count = len(lines)
+            if code is not None:
+                return code
+            try:
+                if question := self.question:
+                    self.answer(ask(question, self.is_secret))
+                time.sleep(POLL_INTERVAL_S)
+            except KeyboardInterrupt:
+                self.interrupt()
+
+    def _collect_output(self) -> None:
+        output, terminal = self._child.read_output()
+        self._output += output
+        self._terminal_output += terminal

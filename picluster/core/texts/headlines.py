@@ -17,7 +17,7 @@ from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState, NodeView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.exits import describe_exit
-from picluster.core.texts.moves import format_gap, measure_gap_ms
+from picluster.core.texts.services import format_gap, measure_gap_ms
 
 RECENT_S = 60.0
 """How long a move stays in the headline if its previous holder is there."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import Vitals
 from picluster.core.vitals import thresholds
-from picluster.core.vitals.reading import Reading, Verdict, worst
+from picluster.core.vitals.thresholds import Reading, Verdict, worst
 
 SINCE_START = 16
 """The shift of the bits for "since the board started" (Raspberry Pi's documentation of `vcgencmd`)."""

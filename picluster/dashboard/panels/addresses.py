@@ -8,7 +8,7 @@ from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import ALARM, BAD, HOLDER, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.moves import describe_cause, format_outage, measure_move_ms
+from picluster.core.texts.services import describe_cause, format_outage, measure_move_ms
 
 HELD_CELLS = 13
 MAX_EARLIER_MOVES = 3

@@ -20,8 +20,8 @@ from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.exits import describe_exit_briefly
 from picluster.core.texts.links import find_link
-from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import Cell, describe_backup, describe_copy, describe_fill
+from picluster.core.texts.services import describe_cause, describe_move_time
 from picluster.dashboard.navigation import row_key
 from picluster.dashboard.panels.graphs import describe_scale, draw_sparkline
 from picluster.dashboard.wording import name_service

@@ -18,7 +18,7 @@ from picluster.core.console.timelines import KEPT_NS, NOBODY, Period, Timeline
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import format_duration
-from picluster.core.texts.moves import format_gap
+from picluster.core.texts.services import format_gap
 
 MOST_ROWS = 4
 LEAST_NAME_CELLS = 6

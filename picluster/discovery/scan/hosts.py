@@ -17,9 +17,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import Role
-from picluster.core.model.local_network import MdnsService, Neighbour
+from picluster.core.model.local_network import DiscoveredAgent, MdnsService, Neighbour
 from picluster.discovery.fresh_card import FRESH_KIND, FreshCard, read_card, sanitize_model, sanitize_serial
 from picluster.discovery.records import SERVICE_TYPE, decode_text, parse_agent_records
 

@@ -14,8 +14,8 @@ import threading
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import IPAddress
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.discovery.records import Announcement
 
 CLOSING_S = 0.5

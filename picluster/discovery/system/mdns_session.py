@@ -30,8 +30,8 @@ from zeroconf import Error as ZeroconfError
 from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.system.network.own_addresses import OwnInterface
 from picluster.discovery.records import (
     SERVICE_TYPE,

@@ -24,8 +24,8 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, 
 from picluster.core.texts.amounts import format_duration, spell_count
 from picluster.core.texts.exits import describe_last_exit
 from picluster.core.texts.headlines import list_headlines
-from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
+from picluster.core.texts.services import describe_cause, describe_move_time
 from picluster.core.texts.usage import describe_usage
 from picluster.core.vitals import Reading, Verdict, judge, worst
 from picluster.lights.colour_fallback import assign_panel_lights

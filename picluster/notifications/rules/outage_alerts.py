@@ -5,9 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator
 
-from picluster.core.conditions.cluster import list_conditions_of_kind
+from picluster.core.conditions.cluster import advise_on_lost_node, list_conditions_of_kind
 from picluster.core.conditions.condition import Condition, ConditionKind
-from picluster.core.conditions.lost_nodes import advise_on_lost_node
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.services import RECOVER_COMMAND

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, make_reason, parse_reasons
 from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import (

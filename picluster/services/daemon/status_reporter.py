@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, make_reason, parse_reasons
 from picluster.core.frozen import replace
 from picluster.core.model.containers import copies_note_name
 from picluster.core.model.executor_messages import (

@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from picluster.core.conditions.notes import parse_reasons
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, make_reason, parse_reasons
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.volume_notes import parse_opening_note
 

@@ -17,8 +17,7 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import asdict, replace
 from typing import Any, Protocol
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import NEW_VOLUME, Code, Reason, extract_error_reason, make_reason
+from picluster.core.conditions.reasons import NEW_VOLUME, Code, Reason, encode_reasons, extract_error_reason, make_reason
 from picluster.core.conditions.volume_status import build_copy_reasons, build_space_reason
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume, copies_note_name

@@ -19,8 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, encode_reasons, make_reason
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space

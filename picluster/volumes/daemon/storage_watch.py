@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, encode_reasons, make_reason
 from picluster.core.conditions.volume_status import build_damage_reason
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_notes import fault_note_name, wear_note_name

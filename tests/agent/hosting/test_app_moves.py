@@ -7,8 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.agent.hosting.services import LocalServices
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, encode_reasons, make_reason
 from picluster.core.model.containers import service_of_unit
 from picluster.core.model.messages import Services
 from picluster.core.model.service_notes import end_note_name, port_note_name

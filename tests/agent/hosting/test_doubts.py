@@ -11,8 +11,7 @@ import pytest
 
 from picluster.agent.observation.snapshot_builder import _build_peer_view
 from picluster.agent.requests import Rehearsing
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, encode_reasons, make_reason
 from picluster.core.model.messages import DataReports
 from picluster.core.model.service_notes import DAMAGE_NOTE
 from picluster.failover import effects

@@ -5,7 +5,7 @@ from dataclasses import replace
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import ServiceReport, ServiceState
-from picluster.core.texts.moves import describe_move_time
+from picluster.core.texts.services import describe_move_time
 from picluster.failover import effects
 from tests.agent.hosting.test_services import holding
 

@@ -6,9 +6,9 @@ from random import Random
 
 from picluster.agent.messenger import Identity
 from picluster.agent.observation.observer import Observer, ObserverPorts
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from tests.agent.support.three_agents import ThreeAgents
 from tests.agent.support.workbench import HOMES, KEYRING, Beacon, Datagrams, inventory
 

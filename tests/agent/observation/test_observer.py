@@ -17,9 +17,9 @@ from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.observer import Observer, ObserverPorts, SnapshotFeed
 from picluster.core.conditions.survival import judge_survival
 from picluster.core.interfaces import ALL_DESCRIPTORS
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
 from picluster.core.model.snapshot import NodeState
 from picluster.dashboard.export import render_for_stdout

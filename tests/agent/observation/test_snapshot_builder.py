@@ -16,7 +16,7 @@ from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, DataReport, DataReports, Hearing, Heartbeat, Held, Services
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState, NodeView
-from picluster.core.texts.moves import describe_cause, describe_move
+from picluster.core.texts.services import describe_cause, describe_move
 from picluster.inventory import load
 from tests.support.notes import reasons_in
 

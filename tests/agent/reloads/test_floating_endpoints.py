@@ -5,9 +5,9 @@ from ipaddress import ip_address
 
 import pytest
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import DiscoveredAgent
 from tests.agent.support.real import RealBench
 from tests.agent.support.workbench import HOMES, SECOND, Bench, inventory
 from tests.patience import until

@@ -15,9 +15,8 @@ import pytest
 from picluster.agent.daemon import Agent, Ports
 from picluster.agent.messenger import Identity
 from picluster.core.interfaces import LinkChanged
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import Configuration, FloatingAddress, Inventory, Node, Role
-from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.local_network import DiscoveredAgent, NetworkInterface
 from picluster.core.model.messages import Cause, Connected, DataReport, DataReports, Held, TcpClient
 from picluster.inventory import load
 from tests.agent.support.workbench import HOMES, Beacon, Bench, Boot, Clients, Clock, Datagrams, Executor, Keeper, inventory

@@ -12,11 +12,11 @@ from picluster.agent.daemon import Agent, Ports
 from picluster.agent.hosting.no_clients import NoClients
 from picluster.agent.messenger import Identity
 from picluster.core.interfaces import ALL_DESCRIPTORS, Observation
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event, LoggedEvent
 from picluster.core.model.executor_messages import Answer, Request
 from picluster.core.model.inventory import FloatingAddress, IPAddress
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline
 

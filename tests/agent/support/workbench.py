@@ -16,12 +16,11 @@ from picluster.agent.daemon import Agent, Ports
 from picluster.agent.messenger import Identity, Messenger
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.interfaces import ALL_DESCRIPTORS, LinkChanged, Observation
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event, EventKind, LoggedEvent
 from picluster.core.model.executor_messages import Answer, Guard, Request, Status
 from picluster.core.model.inventory import FloatingAddress, Inventory, IPAddress, Role
-from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.local_network import DiscoveredAgent, NetworkInterface
 from picluster.core.model.messages import Bundle, Claim, DataReports, Grant, Heartbeat, Message, Release, Services, TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
 from picluster.errors import KernelError

@@ -1,10 +1,14 @@
 """Reasons in files and in JSON."""
 
-from picluster.core.conditions.notes import (
+from picluster.core.conditions.reasons import (
+    SENTENCES,
+    Code,
+    Reason,
     encode_reasons,
+    extract_error_reason,
+    make_reason,
     parse_reasons,
 )
-from picluster.core.conditions.reasons import SENTENCES, Code, Reason, extract_error_reason, make_reason
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.errors import VolumeError

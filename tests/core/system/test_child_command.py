@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from picluster.cli.watch import PROGRAM
-from picluster.core.system.child_command import ChildCommand
+from picluster.core.portable.children import ChildCommand
 
 
 def nobody(question: str, secret: bool) -> str:

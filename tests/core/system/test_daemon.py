@@ -9,10 +9,10 @@ from contextlib import closing
 
 import pytest
 
+from picluster.agent.system.agent_followers import watch_file_changes
 from picluster.core.model.volume_notes import SOCKET
 from picluster.core.signal_orders import Order
 from picluster.core.system.daemon import Daemon, Job
-from picluster.core.system.file_changes import watch_file_changes
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import VolumeError
 from picluster.volumes import requests

@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import IPAddress, Role
+from picluster.core.model.local_network import DiscoveredAgent
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.own_addresses import AddressWatch, OwnInterface, list_own_interfaces

@@ -6,10 +6,9 @@ from random import Random
 import pytest
 
 from picluster.agent.messenger import Identity, Messenger
-from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
-from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.local_network import DiscoveredAgent, NetworkInterface
 from picluster.core.model.messages import Claim, Probe
 from picluster.failover.membership.path_choice import PathChoice, rank_networks
 from picluster.inventory import load

@@ -69,7 +69,7 @@ print(len(Path("known_hosts").read_text().splitlines()))
 CHILDREN = """
 import sys, tempfile
 from picluster.core.portable.processes import ShellOnSocket
-from picluster.core.system.child_command import ChildCommand
+from picluster.core.portable.children import ChildCommand
 
 asks = "from picluster.core.console.dialogue import ask_at_terminal; print(ask_at_terminal('Password: ', secret=True)[::-1])"
 print(ChildCommand([], [sys.executable, "-c", asks]).wait(print, lambda question, secret: f"{question}{secret}"))

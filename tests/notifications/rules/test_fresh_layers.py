@@ -2,8 +2,7 @@
 
 import pytest
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.conditions.reasons import Code, encode_reasons, make_reason
 from tests.notifications.rules.house import House
 
 pytestmark = pytest.mark.slow

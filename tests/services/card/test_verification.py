@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.controller.plan.desired_state import SSH_DROP_IN
-from picluster.core.conditions.notes import parse_reasons
+from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
 from picluster.provision.remote.apply import execute_steps
 from picluster.provision.remote.facts import collect_facts

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.core.conditions.notes import parse_reasons
+from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, note_path
 from picluster.provision.remote.card.damage import read_damage
 from picluster.provision.remote.card.repair import discard_damage

@@ -5,8 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, encode_reasons, make_reason
 from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Left, Restart, Status, Task
 from picluster.core.model.services import ServiceState
 from picluster.core.model.volume_notes import format_opening_note

@@ -2,8 +2,7 @@
 
 import pytest
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, encode_reasons, make_reason
 from picluster.core.model.volume_notes import format_opening_note
 from picluster.services.rules.start_blockers import Obstacles
 

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from picluster.core.conditions.notes import encode_reasons, parse_reasons
+from picluster.core.conditions.reasons import encode_reasons, parse_reasons
 from picluster.core.conditions.volume_status import advise_on_space, build_space_reason
 from picluster.core.model.volume_space import CARD_RESERVE_BYTES, Space, SpaceLimit
 from picluster.volumes.space.sizing import (

@@ -15,8 +15,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
-from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.conditions.reasons import Code, Reason, encode_reasons, make_reason
 from picluster.core.model.containers import IMAGES, container_unit_name
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
 from picluster.core.portable.atomic import write_atomically

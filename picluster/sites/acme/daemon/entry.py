@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.system.control import fetch_local_status
-from picluster.core.conditions.notes import encode_reasons
+from picluster.core.conditions.reasons import encode_reasons
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.service_notes import note_path
 from picluster.core.signal_orders import Order
