@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from picluster.core.conditions.condition import Condition
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.output import SIGNS
 from picluster.monitoring.history.events import EventRecord, format_local_time
@@ -43,7 +43,7 @@ def format_report_findings(diagnoses: Sequence[Diagnosis], redact: Callable[[str
     Only checks of machines include their observation, which is passed through `redact`.
     """
     for diagnosis in diagnoses:
-        for finding in (finding for finding in diagnosis.findings if finding.verdict is not Verdict.GOOD):
+        for finding in (finding for finding in diagnosis.findings if finding.verdict is not Rating.GOOD):
             observation = f": {redact(finding.seen)}" if diagnosis.check.group in ABOUT_MACHINES else ""
             yield _format_fields(f"{SIGNS[finding.verdict]} {diagnosis.check.name}", node=finding.about) + observation
 

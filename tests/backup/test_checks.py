@@ -9,7 +9,7 @@ from picluster.backup.checks import check_backups
 from picluster.backup.versions import Record
 from picluster.core.model.backup import BACKUP_RECORDS_PATH
 from picluster.core.model.serialization import to_plain
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.inventory import load
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, a_file
@@ -37,12 +37,12 @@ def told(record=None, backup='[backup]\nto = "pi2"\nalso = "/mnt/usb"\n'):
 @pytest.mark.parametrize(
     ("record", "verdict", "says", "command"),
     [
-        (None, Verdict.WARNING, "no backup yet", "picluster backup home"),
-        (Record(NOW_S - 5 * DAY_S), Verdict.WARNING, "is 5 d old", "picluster backup home"),
-        (Record(NOW_S - 9 * DAY_S, NOW_S, "pi2 is full"), Verdict.WARNING, "failed: pi2 is full", "picluster backup home"),
-        (Record(NOW_S - 7_200), Verdict.GOOD, "2 h ago, rehearsed never", "picluster rehearse home"),
-        (Record(NOW_S - 7_200, rehearsed_s=NOW_S - 12 * DAY_S, rehearsed_well=True), Verdict.GOOD, "rehearsed 12 d ago", ""),
-        (Record(NOW_S, rehearsed_s=NOW_S, rehearsal="it ended"), Verdict.WARNING, "it ended", "picluster rehearse home"),
+        (None, Rating.WARNING, "no backup yet", "picluster backup home"),
+        (Record(NOW_S - 5 * DAY_S), Rating.WARNING, "is 5 d old", "picluster backup home"),
+        (Record(NOW_S - 9 * DAY_S, NOW_S, "pi2 is full"), Rating.WARNING, "failed: pi2 is full", "picluster backup home"),
+        (Record(NOW_S - 7_200), Rating.GOOD, "2 h ago, rehearsed never", "picluster rehearse home"),
+        (Record(NOW_S - 7_200, rehearsed_s=NOW_S - 12 * DAY_S, rehearsed_well=True), Rating.GOOD, "rehearsed 12 d ago", ""),
+        (Record(NOW_S, rehearsed_s=NOW_S, rehearsal="it ended"), Rating.WARNING, "it ended", "picluster rehearse home"),
     ],
 )
 def test_each_state_of_a_backup(record, verdict, says, command):
@@ -53,7 +53,7 @@ def test_each_state_of_a_backup(record, verdict, says, command):
 
 def test_without_a_section_there_is_a_hint():
     [(verdict, words, _)] = told(backup="")
-    assert verdict is Verdict.GOOD
+    assert verdict is Rating.GOOD
     assert "the data of home is not backed up" in words
 
 
@@ -67,7 +67,7 @@ def test_damage_and_marks_are_told():
     found = check_backups(
         Evidence([ExaminedNode("pi1", facts)], load(f'{INVENTORY}{DATA}[backup]\nto = "pi2"\n', "home.toml"))
     )
-    warnings = [finding.seen for finding in found if finding.verdict is Verdict.WARNING]
+    warnings = [finding.seen for finding in found if finding.verdict is Rating.WARNING]
     assert warnings == ["the backups at pi2 failed their check", "the last backup of home is marked: incomplete"]
 
 

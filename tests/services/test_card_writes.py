@@ -10,7 +10,7 @@ import pytest
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.hosting.local_data import LocalData
 from picluster.core.measures import NS_PER_S
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.dashboard.navigation import Navigation, Page
 from picluster.dashboard.screen import View
 from picluster.services.checks.volumes import check_card_wear
@@ -61,7 +61,7 @@ def test_the_dashboard_shows_it_for_each_node():
 
 @pytest.mark.parametrize(
     ("mb_a_day", "amount", "verdict"),
-    [(25_000, "25.0 GB", Verdict.WARNING), (1_500, "1.5 GB", Verdict.GOOD), (None, "2.0 GB", Verdict.GOOD)],
+    [(25_000, "25.0 GB", Rating.WARNING), (1_500, "1.5 GB", Rating.GOOD), (None, "2.0 GB", Rating.GOOD)],
 )
 def test_doctor_prefers_the_last_day_and_names_a_volume_only_where_it_is_in_use(mb_a_day, amount, verdict):
     snapshot = with_writes(mb_a_day)

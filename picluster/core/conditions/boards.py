@@ -16,7 +16,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.usage import describe_cpu, format_memory
-from picluster.core.vitals import Verdict, judge, thresholds, troubles
+from picluster.core.vitals import Rating, judge, thresholds, troubles
 
 CPU_READINGS = frozenset({thresholds.LOAD.name, thresholds.PROCESSOR_PRESSURE.name, thresholds.TEMPERATURE.name})
 MEMORY_READINGS = frozenset({thresholds.MEMORY.name, thresholds.MEMORY_PRESSURE.name, thresholds.SWAP.name})
@@ -67,9 +67,9 @@ def list_board_conditions(node: NodeView, snapshot: ClusterSnapshot) -> Iterator
     build = partial(make_condition, ConditionKind.BOARD, node.name, nodes=(node.name,))
     name_apps = partial(_name_heavy_apps, snapshot, [node.name])
     for reading, cause in causes_by_reading.items():
-        if reading.verdict is Verdict.BAD:
+        if reading.verdict is Rating.BAD:
             yield build(f"{node.name} {cause} ({reading.reason}){name_apps([cause])}", reasons=(cause,), is_severe=True)
-    if warnings := tuple(cause for reading, cause in causes_by_reading.items() if reading.verdict is not Verdict.BAD):
+    if warnings := tuple(cause for reading, cause in causes_by_reading.items() if reading.verdict is not Rating.BAD):
         yield build(f"{node.name} {describe_reasons(warnings)}{name_apps(warnings)}", reasons=warnings)
     for failure in node.failed_parts:
         yield make_condition(ConditionKind.PART_FAILED, node.name, f"{node.name}: {failure}", nodes=(node.name,))

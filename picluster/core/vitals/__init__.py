@@ -4,7 +4,7 @@
 lamps.
 """
 
-from picluster.core.vitals.thresholds import Reading, Verdict, troubles, worst
+from picluster.core.vitals.thresholds import Rating, Reading, troubles, worst
 from picluster.core.vitals.verdicts import is_unhealthy, judge
 
-__all__ = ["Reading", "Verdict", "is_unhealthy", "judge", "troubles", "worst"]
+__all__ = ["Rating", "Reading", "is_unhealthy", "judge", "troubles", "worst"]

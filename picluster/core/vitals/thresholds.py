@@ -12,7 +12,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.vitals import Vitals
 
 
-class Verdict(enum.Enum):
+class Rating(enum.Enum):
     GOOD = "good"
     WARNING = "warning"
     """The part works, but the owner should look at it soon."""
@@ -22,7 +22,7 @@ class Verdict(enum.Enum):
     """The sensor is missing or does not answer."""
 
 
-_RANKS = (Verdict.BAD, Verdict.WARNING, Verdict.GOOD, Verdict.UNKNOWN)
+_RANKS = (Rating.BAD, Rating.WARNING, Rating.GOOD, Rating.UNKNOWN)
 
 
 @frozen_dataclass
@@ -33,7 +33,7 @@ class Reading:
     """A name that never changes, such as `temperature`; docs/help/doctor.md has them all."""
     value: str
     """The value as text, such as `81.5 °C`."""
-    verdict: Verdict = Verdict.GOOD
+    verdict: Rating = Rating.GOOD
     reason: str = ""
     """Why it is not good; empty if it is good or unknown."""
     mend: str = ""
@@ -43,14 +43,14 @@ class Reading:
         return f"{self.name}: {self.value}"
 
 
-def worst(readings: Iterable[Reading]) -> Verdict:
+def worst(readings: Iterable[Reading]) -> Rating:
     """Return the worst verdict of the readings. It is UNKNOWN only if all are."""
-    return min((reading.verdict for reading in readings), key=_RANKS.index, default=Verdict.UNKNOWN)
+    return min((reading.verdict for reading in readings), key=_RANKS.index, default=Rating.UNKNOWN)
 
 
 def troubles(readings: Iterable[Reading]) -> Sequence[Reading]:
     """Return the readings that are a warning or bad, the bad ones first."""
-    unhealthy = [reading for reading in readings if reading.verdict in (Verdict.BAD, Verdict.WARNING)]
+    unhealthy = [reading for reading in readings if reading.verdict in (Rating.BAD, Rating.WARNING)]
     return sorted(unhealthy, key=lambda reading: _RANKS.index(reading.verdict))
 
 
@@ -82,9 +82,9 @@ class Scale:
         unknown."""
         value: float | None = getattr(vitals, self.field)
         if value is None:
-            return Reading(self.name, "unknown", Verdict.UNKNOWN)
+            return Reading(self.name, "unknown", Rating.UNKNOWN)
         text = self.words.format(value)
-        for verdict, level in ((Verdict.BAD, self.bad), (Verdict.WARNING, self.warning)):
+        for verdict, level in ((Rating.BAD, self.bad), (Rating.WARNING, self.warning)):
             if value >= level.value:
                 return Reading(self.name, text, verdict, level.reason, self.fix)
         return Reading(self.name, text)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import Vitals
 from picluster.core.vitals import thresholds
-from picluster.core.vitals.thresholds import Reading, Verdict, worst
+from picluster.core.vitals.thresholds import Rating, Reading, worst
 
 SINCE_START = 16
 """The shift of the bits for "since the board started" (Raspberry Pi's documentation of `vcgencmd`)."""
@@ -57,11 +57,11 @@ def judge(vitals: Vitals | None, slack_ms: float = Timing().slack_ms) -> tuple[R
 
 def is_unhealthy(vitals: Vitals | None) -> bool:
     """Tell whether any of the board's sensor readings is bad."""
-    return worst(judge(vitals)) is Verdict.BAD
+    return worst(judge(vitals)) is Rating.BAD
 
 
 def _make_unknown_reading(name: str) -> Reading:
-    return Reading(name, "unknown", Verdict.UNKNOWN)
+    return Reading(name, "unknown", Rating.UNKNOWN)
 
 
 def _judge_voltage(vitals: Vitals) -> Reading:
@@ -71,9 +71,9 @@ def _judge_voltage(vitals: Vitals) -> Reading:
         return _make_unknown_reading("voltage")
     fix = "use the board's own power supply and a short, thick cable; connect USB disks to a powered hub"
     if bits & UNDER_VOLTAGE:
-        return Reading("voltage", "too low now", Verdict.BAD, "below 4.63 V a Pi may crash or damage its card", fix)
+        return Reading("voltage", "too low now", Rating.BAD, "below 4.63 V a Pi may crash or damage its card", fix)
     if bits & UNDER_VOLTAGE << SINCE_START:
-        return Reading("voltage", "was too low", Verdict.WARNING, "it dropped too low at some point since boot", fix)
+        return Reading("voltage", "was too low", Rating.WARNING, "it dropped too low at some point since boot", fix)
     return Reading("voltage", "enough")
 
 
@@ -84,10 +84,10 @@ def _judge_throttling(vitals: Vitals) -> Reading:
         return _make_unknown_reading("throttling")
     fix = "check its temperature and its voltage: one of them is the cause"
     if bits & SLOWED:
-        return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware is throttling the CPU", fix)
+        return Reading("throttling", "slowed down now", Rating.WARNING, "the firmware is throttling the CPU", fix)
     # A 3B+ reaches its soft limit from 60 °C on in normal operation, so that is not reported afterwards.
     if bits & (CAPPED | THROTTLED) << SINCE_START:
-        return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has throttled it since boot", fix)
+        return Reading("throttling", "was slowed down", Rating.WARNING, "the firmware has throttled it since boot", fix)
     return Reading("throttling", "none")
 
 
@@ -105,7 +105,7 @@ def _judge_fan(vitals: Vitals) -> Reading:
         return _make_unknown_reading("fan")
     if vitals.fan_rpm == 0 and (vitals.temperature_c or 0) >= FAN_NEEDED_C:
         reason = f"it should have started long before {FAN_NEEDED_C} °C"
-        return Reading("fan", "not spinning", Verdict.BAD, reason, "check that it is plugged in and spins freely")
+        return Reading("fan", "not spinning", Rating.BAD, reason, "check that it is plugged in and spins freely")
     return Reading("fan", f"{vitals.fan_rpm} rpm" if vitals.fan_rpm else "off")
 
 
@@ -126,11 +126,11 @@ def _judge_file_system(vitals: Vitals) -> Reading:
     if vitals.disk_read_only:
         fix = "back up its data, then flash a new card: picluster image flash, picluster node replace"
         reason = "Linux has stopped writing to it, as it does after errors"
-        return Reading("file system", "read-only", Verdict.BAD, reason, fix)
+        return Reading("file system", "read-only", Rating.BAD, reason, fix)
     if vitals.disk_errors:
         reason = "the card or disk has lost or corrupted data"
         fix = "check it at the next boot (fsck.mode=force in cmdline.txt), and replace the card if new errors appear"
-        return Reading("file system", f"{vitals.disk_errors} errors", Verdict.BAD, reason, fix)
+        return Reading("file system", f"{vitals.disk_errors} errors", Rating.BAD, reason, fix)
     if vitals.disk_read_only is None and vitals.disk_errors is None:
         return _make_unknown_reading("file system")
     return Reading("file system", "no errors" if vitals.disk_errors == 0 else "writable")
@@ -145,10 +145,10 @@ def _judge_link(vitals: Vitals) -> Reading:
     text = f"{speed_mbps} Mbit/s" + (", half duplex" if vitals.link_full_duplex is False else "")
     if vitals.link_full_duplex is False:
         reason = "if the two ends disagree on duplex, frames are lost whenever both send"
-        return Reading("link", text, Verdict.BAD, reason, "set the switch's port to auto-negotiate; try another cable")
+        return Reading("link", text, Rating.BAD, reason, "set the switch's port to auto-negotiate; try another cable")
     if limit_mbps is not None and speed_mbps < min(limit_mbps, 1_000):
         reason = f"this interface supports {limit_mbps} Mbit/s"
-        return Reading("link", text, Verdict.WARNING, reason, "try another cable, then another switch port")
+        return Reading("link", text, Rating.WARNING, reason, "try another cable, then another switch port")
     return Reading("link", text)
 
 
@@ -160,7 +160,7 @@ def _judge_link_errors(vitals: Vitals) -> Reading:
     # A lost frame now and then is normal; a bad cable loses some every second.
     if vitals.uptime_s is not None and errors > max(10, vitals.uptime_s / 60):
         reason = "more than one frame a minute has been lost since boot"
-        return Reading("link errors", str(errors), Verdict.WARNING, reason, "try another cable, then another port")
+        return Reading("link errors", str(errors), Rating.WARNING, reason, "try another cable, then another port")
     return Reading("link errors", str(errors))
 
 
@@ -188,7 +188,7 @@ def _judge_time_sync(vitals: Vitals) -> Reading:
         return Reading("time", "not synchronised yet")
     reason = "leases do not need it, but certificates, logs and backups do"
     return Reading(
-        "time", "not synchronised", Verdict.WARNING, reason, "see which server it uses: timedatectl timesync-status"
+        "time", "not synchronised", Rating.WARNING, reason, "see which server it uses: timedatectl timesync-status"
     )
 
 
@@ -200,9 +200,9 @@ def _judge_punctuality(vitals: Vitals, slack_ms: float) -> Reading:
     text = f"{lateness_ms:g} ms late at worst"
     fix = "see what delays the agent: `picluster docs provisioning`, Process priority; or use a longer lease: picluster tune"
     if lateness_ms >= slack_ms:
-        return Reading("punctuality", text, Verdict.BAD, f"a lease is lost after {slack_ms:g} ms", fix)
+        return Reading("punctuality", text, Rating.BAD, f"a lease is lost after {slack_ms:g} ms", fix)
     if lateness_ms >= slack_ms / 2:
-        return Reading("punctuality", text, Verdict.WARNING, f"a lease is lost after {slack_ms:g} ms", fix)
+        return Reading("punctuality", text, Rating.WARNING, f"a lease is lost after {slack_ms:g} ms", fix)
     return Reading("punctuality", text)
 
 

@@ -14,7 +14,7 @@ from picluster.core.console.recent_history import JITTER, JOBS, LOAD, MEMORY, TE
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import NodeView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.core.vitals.card_wear import describe_writes, is_heavy
 from picluster.dashboard.panels.graphs import describe_scale, draw_sparkline
 from picluster.dashboard.panels.links import draw_link_symbols
@@ -22,7 +22,7 @@ from picluster.dashboard.panels.node_rows import NodeRow
 
 GRAPH_WIDTHS = (20, 15, 12, 10)
 """The widths of a graph: numbers of equal parts of five minutes."""
-VERDICT_STYLES = {Verdict.WARNING: WARNING, Verdict.BAD: BAD}
+VERDICT_STYLES = {Rating.WARNING: WARNING, Rating.BAD: BAD}
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG
 from picluster.core.console.recent_history import MEASURES
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration
-from picluster.core.vitals import Verdict, judge
+from picluster.core.vitals import Rating, judge
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.core.vitals.verdicts import ESSENTIAL
 from picluster.dashboard.panels import events
@@ -72,7 +72,7 @@ def _draw_bad_readings(entry: NodeRow, frame: Frame) -> Iterator[Line]:
         return
     yield frame.draw_heading("its board")
     readings = judge(entry.node.vitals)
-    unknown = [reading.name for reading in readings if reading.name in ESSENTIAL and reading.verdict is Verdict.UNKNOWN]
+    unknown = [reading.name for reading in readings if reading.name in ESSENTIAL and reading.verdict is Rating.UNKNOWN]
     yield from (frame.draw_row((f"{name}: unknown", QUIET)) for name in unknown)
     if not entry.troubles:
         yield frame.draw_row((f"all {'other ' if unknown else ''}readings are good", GOOD))

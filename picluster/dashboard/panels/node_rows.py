@@ -10,7 +10,7 @@ from picluster.core.console.canvas import Frame, Piece
 from picluster.core.console.palette import PLAIN
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
-from picluster.core.vitals import Reading, Verdict, judge, troubles
+from picluster.core.vitals import Rating, Reading, judge, troubles
 from picluster.lights.lamp_glyphs import draw_state_lamp
 from picluster.lights.state_colours import Light, light_of
 
@@ -28,16 +28,16 @@ class NodeRow:
     @property
     def light(self) -> Light:
         """The pattern that the LEDs of the node's board show."""
-        return light_of(self.node, unhealthy=bool(self.troubles) and self.troubles[0].verdict is Verdict.BAD)
+        return light_of(self.node, unhealthy=bool(self.troubles) and self.troubles[0].verdict is Rating.BAD)
 
     def draw_leds(self, frame: Frame, width: int = 0) -> list[Piece]:
         """Return the LEDs of the node's board, or the glyph of its state if they are not known, and spaces up to `width`."""
         leds = frame.leds.get(self.node.name) or [draw_state_lamp(self.node.state, self.light, frame)]
         return [*leds, (" " * (1 + max(0, width - len(leds))), PLAIN)]
 
-    def verdict_on(self, name: str) -> Verdict:
+    def verdict_on(self, name: str) -> Rating:
         """Return whether the node's sensor reading of this name is good, a warning or bad. A missing one counts as good."""
-        return next((reading.verdict for reading in self.troubles if reading.name == name), Verdict.GOOD)
+        return next((reading.verdict for reading in self.troubles if reading.name == name), Rating.GOOD)
 
 
 def measure_leds_width(frame: Frame) -> int:

@@ -15,7 +15,7 @@ from picluster.core.console.canvas import Frame, Line, Piece, RenderableLines
 from picluster.core.console.glyphs import Glyphs
 from picluster.core.console.palette import BAD, NAME, PLAIN, QUIET, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
-from picluster.core.vitals import Verdict, judge, troubles
+from picluster.core.vitals import Rating, judge, troubles
 from picluster.lights.board_glyphs import LampLayout, compute_glows, have_leds_failed
 from picluster.lights.boards import BUTTON_PART, LEDS_PART, Colour, Wiring
 from picluster.lights.colour_fallback import Glow
@@ -95,7 +95,7 @@ def _describe_node(node: NodeView, width: int, frame: Frame) -> Iterator[Piece]:
     state_text = f"holds {', '.join(node.holds)}" if holds else node.state.value
     yield "not heard yet" if node.heard_s is None else state_text, word_style(node.state)
     for trouble in troubles(judge(node.vitals))[:1]:
-        style = BAD if trouble.verdict is Verdict.BAD else WARNING
+        style = BAD if trouble.verdict is Rating.BAD else WARNING
         yield from ((line, style) for line in frame.wrap(str(trouble), width))
     for failure in node.failed_parts:
         if failure.part in (LEDS_PART, BUTTON_PART):

@@ -24,7 +24,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.dialogue import fit_to_terminal
 from picluster.core.console.options import Completion, flag, words
 from picluster.core.portable.host import LINUX
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.discovery.commands.network_scan import NetworkScan
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryOption, find_inventory, list_inventories
 from picluster.monitoring.doctor import output
@@ -33,7 +33,7 @@ from picluster.monitoring.doctor.evidence import Network
 
 LISTENING_S = 3.0
 """How long to listen for mDNS: machines answer a question within half a second."""
-COLOURS = {Verdict.BAD: 31, Verdict.WARNING: 33, Verdict.GOOD: 32, Verdict.UNKNOWN: 2}
+COLOURS = {Rating.BAD: 31, Rating.WARNING: 33, Rating.GOOD: 32, Rating.UNKNOWN: 2}
 """The colours of findings (ECMA-48 SGR)."""
 
 
@@ -98,7 +98,7 @@ def scan_network() -> Network:
     return Network(scan.hosts, scan.ears, scan.ssh_addresses, scan.failure)
 
 
-def colour_heading(verdict: Verdict, heading: str) -> str:
+def colour_heading(verdict: Rating, heading: str) -> str:
     """Return the heading in the colour of its verdict, or unchanged if the output has no colours."""
     if not sys.stdout.isatty() or "NO_COLOR" in os.environ:
         return heading

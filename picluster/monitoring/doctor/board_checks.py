@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from picluster.core.conditions.boards import find_heavy_apps
 from picluster.core.model.timing import Timing
-from picluster.core.vitals import Reading, Verdict, judge, troubles
+from picluster.core.vitals import Rating, Reading, judge, troubles
 from picluster.core.vitals.card_usage import describe_card_usage
 from picluster.core.vitals.thresholds import DISK, TEMPERATURE
 from picluster.core.vitals.verdicts import ESSENTIAL
@@ -25,9 +25,9 @@ def make_readings_check(*names: str) -> CheckFunction:
     def check_node(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
         """Yield a finding for each bad reading of the node, or one good finding if all are fine."""
         readings = [reading for reading in _judge_readings(examined, evidence) if reading.name in names]
-        available_readings = [reading for reading in readings if reading.verdict is not Verdict.UNKNOWN]
+        available_readings = [reading for reading in readings if reading.verdict is not Rating.UNKNOWN]
         expected = ESSENTIAL if examined.sensed and examined.facts.model.startswith("Raspberry Pi") else ()
-        missing = [reading for reading in readings if reading.name in expected and reading.verdict is Verdict.UNKNOWN]
+        missing = [reading for reading in readings if reading.name in expected and reading.verdict is Rating.UNKNOWN]
         yield from (unknown(f"{reading}; the board does not report it") for reading in missing)
         bad_readings = troubles(available_readings)
         yield from (_reading_to_finding(reading, examined) for reading in bad_readings)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.features import load_feature_parts
 from picluster.monitoring.doctor import cluster_checks, network_checks, secret_checks, system_checks
 from picluster.monitoring.doctor.board_checks import check_companion, check_sensors, make_readings_check
@@ -182,7 +182,7 @@ class Diagnosis:
     check: Check
     findings: tuple[Finding, ...]
 
-    def findings_with(self, *verdicts: Verdict) -> tuple[Finding, ...]:
+    def findings_with(self, *verdicts: Rating) -> tuple[Finding, ...]:
         """Return the findings that have one of these verdicts."""
         return tuple(finding for finding in self.findings if finding.verdict in verdicts)
 

@@ -10,7 +10,7 @@ from picluster.core.conditions.services import UP_COMMAND
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 
 
@@ -18,7 +18,7 @@ from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 class Finding:
     """One result of a check."""
 
-    verdict: Verdict
+    verdict: Rating
     seen: str
     """The evidence, in words."""
     fix: str = ""
@@ -35,31 +35,31 @@ CheckFunction = Callable[[Evidence], Iterable[Finding]]
 
 def good(observation: str) -> Finding:
     """Return a finding that says that the check has passed. `observation` says what was seen."""
-    return Finding(Verdict.GOOD, observation)
+    return Finding(Rating.GOOD, observation)
 
 
 def hint(observation: str, fix: str, command: str = "") -> Finding:
     """Return a good finding with advice: nothing is wrong, but something should be done soon. `observation` says what was
     seen, `fix` what to do, and `command` is a command line that does it."""
-    return Finding(Verdict.GOOD, observation, fix, command)
+    return Finding(Rating.GOOD, observation, fix, command)
 
 
 def warning(observation: str, fix: str = "", command: str = "", about: str = "") -> Finding:
     """Return a finding with the verdict WARNING. `about` names the node, if the finding is about one. `observation` says
     what was seen, `fix` what to do, and `command` is a command line that does it."""
-    return Finding(Verdict.WARNING, observation, fix, command, about)
+    return Finding(Rating.WARNING, observation, fix, command, about)
 
 
 def bad(observation: str, fix: str = "", command: str = "", about: str = "") -> Finding:
     """Return a finding with the verdict BAD. `about` names the node, if the finding is about one. `observation` says what
     was seen, `fix` what to do, and `command` is a command line that does it."""
-    return Finding(Verdict.BAD, observation, fix, command, about)
+    return Finding(Rating.BAD, observation, fix, command, about)
 
 
 def unknown(reason: str, fix: str = "", command: str = "") -> Finding:
     """Return a finding that says that the check could not be made, and why. `fix` says what to do about it, and `command` is
     a command line that does it."""
-    return Finding(Verdict.UNKNOWN, reason, fix, command)
+    return Finding(Rating.UNKNOWN, reason, fix, command)
 
 
 def condition_to_finding(condition: Condition, evidence: Evidence, observation: str = "") -> Finding:
@@ -68,7 +68,7 @@ def condition_to_finding(condition: Condition, evidence: Evidence, observation: 
 
     `observation` replaces the condition's own text if it is given.
     """
-    verdict = {Severity.INFO: Verdict.GOOD, Severity.WARNING: Verdict.WARNING, Severity.BAD: Verdict.BAD}[condition.severity]
+    verdict = {Severity.INFO: Rating.GOOD, Severity.WARNING: Rating.WARNING, Severity.BAD: Rating.BAD}[condition.severity]
     command = condition.command
     if command == "picluster doctor":  # another check has the fix
         return Finding(verdict, observation or condition.text)

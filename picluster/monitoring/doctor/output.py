@@ -20,13 +20,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import Check, Diagnosis
 from picluster.monitoring.doctor.evidence import NODES
 from picluster.monitoring.doctor.findings import Finding
 
 HINT = "→"
-SIGNS = {Verdict.BAD: "✗", Verdict.WARNING: "!", Verdict.UNKNOWN: "?", Verdict.GOOD: "✓"}
+SIGNS = {Rating.BAD: "✗", Rating.WARNING: "!", Rating.UNKNOWN: "?", Rating.GOOD: "✓"}
 """The symbol of each verdict, the worst first."""
 OPPOSITES = {"reached": "not reached", "secrets copied": "secrets not copied"}
 """The headings of problems whose checks are named after the good state."""
@@ -34,16 +34,16 @@ MOST_ALIKE = 2
 """If more apps have the same finding, it is shown once."""
 AMOUNT = re.compile(r"<?\b\d[\d.]* (?:s|min|h|d|%|[kMG]B)(?!\w)")
 INDENT = " " * 4
-Paint = Callable[[Verdict, str], str]
+Paint = Callable[[Rating, str], str]
 """Colours a heading by its verdict, or returns it as it is."""
 
 
 def exit_code(diagnoses: Sequence[Diagnosis]) -> int:
     """Return 2 if a finding is bad, 1 if one is a warning, and otherwise 0, even if some checks could not be made."""
     counts = _count_verdicts(diagnoses)
-    if counts[Verdict.BAD]:
+    if counts[Rating.BAD]:
         return 2
-    return 1 if counts[Verdict.WARNING] else 0
+    return 1 if counts[Rating.WARNING] else 0
 
 
 def format_diagnoses(
@@ -60,9 +60,9 @@ def format_diagnoses(
         for diagnosis in diagnoses:
             findings = _group_equal_findings(diagnosis.findings_with(verdict))
             for finding, nodes, other_apps in _group_by_wording(findings, {} if everything else apps or {}):
-                if verdict is Verdict.GOOD and not (everything or finding.fix):
+                if verdict is Rating.GOOD and not (everything or finding.fix):
                     continue
-                is_hint = verdict is Verdict.GOOD and bool(finding.fix)
+                is_hint = verdict is Rating.GOOD and bool(finding.fix)
                 yield paint(verdict, f"{HINT if is_hint else sign} {_name_finding(diagnosis.check, verdict)}") + (
                     f"  {', '.join(nodes)}" if nodes else ""
                 )
@@ -96,8 +96,8 @@ def as_json(diagnoses: Sequence[Diagnosis]) -> dict[str, object]:
     }
 
 
-def _name_finding(check: Check, verdict: Verdict) -> str:
-    is_problem = verdict in (Verdict.BAD, Verdict.WARNING)
+def _name_finding(check: Check, verdict: Rating) -> str:
+    is_problem = verdict in (Rating.BAD, Rating.WARNING)
     return OPPOSITES.get(check.name, check.name) if is_problem else check.name
 
 
@@ -131,7 +131,7 @@ def _format_details(
     finding: Finding, reason: str, nodes: Sequence[str], wrap: Callable[[str], str], wrap_command: Callable[[str], str]
 ) -> Iterator[str]:
     yield wrap(INDENT + finding.seen)
-    if finding.verdict is Verdict.GOOD and not finding.fix:
+    if finding.verdict is Rating.GOOD and not finding.fix:
         return
     command = _fill_in_command(finding, nodes)
     explanation = ". ".join(f"{sentence[0].upper()}{sentence[1:]}" for sentence in (reason, finding.fix) if sentence)
@@ -145,7 +145,7 @@ def _fill_in_command(finding: Finding, nodes: Sequence[str]) -> str:
     return finding.command.replace(NODES, ",".join(nodes))
 
 
-def _count_verdicts(diagnoses: Sequence[Diagnosis]) -> Counter[Verdict]:
+def _count_verdicts(diagnoses: Sequence[Diagnosis]) -> Counter[Rating]:
     """Count the findings of all checks by verdict."""
     return Counter(finding.verdict for diagnosis in diagnoses for finding in diagnosis.findings)
 
@@ -159,7 +159,7 @@ def _format_summary(diagnoses: Sequence[Diagnosis]) -> str:
         verdict: sum(len(list(_group_equal_findings(diagnosis.findings_with(verdict)))) for diagnosis in diagnoses)
         for verdict in SIGNS
     }
-    phrases = [f"{counts[Verdict.BAD]} bad"] if counts[Verdict.BAD] else []
-    phrases += [f"{counts[Verdict.WARNING]} to review"] if counts[Verdict.WARNING] else []
-    unchecked_note = f"; {counts[Verdict.UNKNOWN]} could not be checked" if counts[Verdict.UNKNOWN] else ""
+    phrases = [f"{counts[Rating.BAD]} bad"] if counts[Rating.BAD] else []
+    phrases += [f"{counts[Rating.WARNING]} to review"] if counts[Rating.WARNING] else []
+    unchecked_note = f"; {counts[Rating.UNKNOWN]} could not be checked" if counts[Rating.UNKNOWN] else ""
     return f"{len(diagnoses)} topics examined; {' and '.join(phrases) or 'nothing to fix'}{unchecked_note}"

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import NodeView
 from picluster.core.model.vitals import Vitals
-from picluster.core.vitals import Verdict, judge
+from picluster.core.vitals import Rating, judge
 from picluster.monitoring.web.exposition import Family, Kind, Labels
 
 PERCENT = 0.01
@@ -93,7 +93,7 @@ MEASURES = (
 )
 
 
-VERDICTS = {Verdict.GOOD: 0, Verdict.WARNING: 1, Verdict.BAD: 2}
+VERDICTS = {Rating.GOOD: 0, Rating.WARNING: 1, Rating.BAD: 2}
 
 
 def build_board_metrics(nodes: Sequence[NodeView], slack_ms: float, make_labels: Callable[..., Labels]) -> Iterator[Family]:

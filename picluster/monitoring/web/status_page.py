@@ -27,7 +27,7 @@ from picluster.core.texts.headlines import list_headlines
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
 from picluster.core.texts.services import describe_cause, describe_move_time
 from picluster.core.texts.usage import describe_usage
-from picluster.core.vitals import Reading, Verdict, judge, worst
+from picluster.core.vitals import Rating, Reading, judge, worst
 from picluster.lights.colour_fallback import assign_panel_lights
 from picluster.lights.state_colours import Light, Pattern
 from picluster.monitoring.web.files import shipped
@@ -230,14 +230,14 @@ def _render_last_move(workload: Workload) -> Markup | None:
 def _render_nodes(snapshot: ClusterSnapshot) -> Markup:
     """Render the list of nodes, each with the lamp that its board shows."""
     readings = {node.name: judge(node.vitals, snapshot.slack_ms) for node in snapshot.nodes}
-    unhealthy = [name for name, node_readings in readings.items() if worst(node_readings) is Verdict.BAD]
+    unhealthy = [name for name, node_readings in readings.items() if worst(node_readings) is Rating.BAD]
     lights = zip(snapshot.nodes, assign_panel_lights(snapshot.nodes, len(snapshot.nodes), unhealthy), strict=True)
     return element("ul", *(_render_node(snapshot, node, light, readings[node.name]) for node, light in lights))
 
 
 def _render_node(snapshot: ClusterSnapshot, node: NodeView, light: Light, readings: Sequence[Reading]) -> Markup:
     """Render the list item of a node: its lamp, state, temperature, jobs, traffic, and what happens if it dies."""
-    readings_by_name = {reading.name: reading for reading in readings if reading.verdict is not Verdict.UNKNOWN}
+    readings_by_name = {reading.name: reading for reading in readings if reading.verdict is not Rating.UNKNOWN}
     temperature = readings_by_name.get("temperature")
     traffic = readings_by_name.get("traffic")
     jobs = node.vitals.job_pieces if node.vitals else None
@@ -256,7 +256,7 @@ def _render_node(snapshot: ClusterSnapshot, node: NodeView, light: Light, readin
 
 def _reading_class(reading: Reading) -> str | None:
     """Return the CSS class for a sensor reading's verdict, or None if the reading is good."""
-    return None if reading.verdict is Verdict.GOOD else reading.verdict.value
+    return None if reading.verdict is Rating.GOOD else reading.verdict.value
 
 
 def _describe_node_state(snapshot: ClusterSnapshot, node: NodeView) -> str:

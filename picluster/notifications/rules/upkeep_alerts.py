@@ -20,7 +20,7 @@ from picluster.core.model.services import RehearsalOutcome
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.timed_commands import RunEnding, TimedRun
-from picluster.core.vitals import Verdict, judge
+from picluster.core.vitals import Rating, judge
 from picluster.core.vitals.card_usage import CardUsage, describe_card_usage
 from picluster.notifications.rules.absences import is_alive
 from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
@@ -62,15 +62,15 @@ def judge_boards(snapshot: ClusterSnapshot) -> Iterator[Alert]:
     """Yield an alert, good or bad, for each node's disk space, file system, voltage and temperature."""
     for node in snapshot.nodes:
         for reading in judge(node.vitals):
-            if reading.name not in READINGS or reading.verdict is Verdict.UNKNOWN:
+            if reading.name not in READINGS or reading.verdict is Rating.UNKNOWN:
                 continue
             topic, template, bad_s, warning_s, end_s = READINGS[reading.name]
             key = topic.key(node.name)
             title = template.format(node=node.name, value=reading.value)
-            if reading.verdict is Verdict.GOOD:
+            if reading.verdict is Rating.GOOD:
                 yield Alert(key, f"Back to normal. {title}", end_s)
             else:
-                is_bad = reading.verdict is Verdict.BAD
+                is_bad = reading.verdict is Rating.BAD
                 severity = Severity.BAD if is_bad else Severity.WARNING
                 delay_s = bad_s if is_bad else warning_s
                 yield Alert(key, title, delay_s, severity, _capitalise(reading.reason), _capitalise(reading.mend))

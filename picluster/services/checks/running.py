@@ -13,7 +13,7 @@ from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_place, describe_successor, describe_takeover
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import (
     Finding,
@@ -50,7 +50,7 @@ def check_services_run(evidence: Evidence) -> Iterator[Finding]:
     for condition in problems:
         finding = condition_to_finding(condition, evidence)
         is_deliberate = condition.kind is ConditionKind.SERVICE_STOPPED and moving_names.isdisjoint(condition.services)
-        yield replace(finding, verdict=Verdict.GOOD) if is_deliberate else finding
+        yield replace(finding, verdict=Rating.GOOD) if is_deliberate else finding
     troubled_names = {name for condition in problems for name in condition.services}
     yield from (
         good(f"{service.name} {describe_place(service)}")

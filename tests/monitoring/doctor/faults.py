@@ -9,7 +9,7 @@ from typing import Any
 from picluster.core.model.containers import Container, Layer, Volume
 from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import NodeState, ServiceView
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import run_checks
 from picluster.monitoring.doctor.evidence import (
     ArpReply,
@@ -25,7 +25,7 @@ from tests.monitoring.doctor.scene import (
     spoiled,
 )
 
-BAD, WARNING, UNKNOWN = Verdict.BAD, Verdict.WARNING, Verdict.UNKNOWN
+BAD, WARNING, UNKNOWN = Rating.BAD, Rating.WARNING, Rating.UNKNOWN
 
 
 def findings(evidence: Evidence, check: str) -> tuple[Finding, ...]:

@@ -15,7 +15,7 @@ from picluster.core.model.local_network import Echo, MdnsReception
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
 from picluster.core.model.vitals import PartFailure
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.discovery.scan.hosts import merge_into_hosts
 from picluster.monitoring.doctor.checks import CHECKS, all_checks, run_checks
 from picluster.monitoring.doctor.evidence import (
@@ -75,7 +75,7 @@ class Case:
     """Something that is wrong, and what is to be said of it."""
 
     check: str
-    verdict: Verdict
+    verdict: Rating
     words: str
     evidence: Evidence
     about: str = ""
@@ -143,11 +143,11 @@ CASES = [
     Case("old Docker", BAD, "web is also running under Docker", with_old_side(running=("web",)), "pi1", "docker stop web"),
     Case("old Docker", WARNING, "can still start web", with_old_side(startable=("web",)), "pi1", "network connect"),
     Case("old Docker", WARNING, "would start", with_old_side(lines=(("line 1 would start it", "Comment it out"),)), "pi1"),
-    Case("DNS devices", Verdict.GOOD, "no device has queried", nobody_asks()),
+    Case("DNS devices", Rating.GOOD, "no device has queried", nobody_asks()),
     Case("DNS by IPv6", WARNING, "your router announces itself", signs(dns_by_ipv6="IP6.DNS[1]:fe80::1")),
     Case("DNS of the nodes", WARNING, "it only queries", signs(resolver=f"nameserver {FLOATING}"), about="pi2"),
     Case("shared databases", WARNING, "shared folder: app/library.db", signs(databases=("app/library.db",)), "pi2"),
-    Case("maintenance", Verdict.GOOD, "in maintenance for 2 h", maintained(7_300), command="picluster maintenance off"),
+    Case("maintenance", Rating.GOOD, "in maintenance for 2 h", maintained(7_300), command="picluster maintenance off"),
     Case("maintenance", WARNING, "for 3 d (forgotten?)", maintained(3 * 86_400), command="picluster maintenance off"),
     Case(
         *("running", BAD, "home runs nowhere: pi2 has no /dev/ttyUSB0", serving(replace(HOME, nodes=(WITHOUT_STICK,)))),
@@ -345,7 +345,7 @@ CASES = [
         replace(HEALTHY, keeping=replace(KEEPING, copied_s=None)),
         command="touch home.secrets",
     ),
-    Case("secrets copied", Verdict.GOOD, "the cluster is new", replace(HEALTHY, keeping=NEW), command="touch home.secrets"),
+    Case("secrets copied", Rating.GOOD, "the cluster is new", replace(HEALTHY, keeping=NEW), command="touch home.secrets"),
     Case("secrets copied", WARNING, "cluster.key has changed", replace(HEALTHY, keeping=replace(KEEPING, copied_s=1.0))),
 ]
 
@@ -353,7 +353,7 @@ CASES = [
 def test_a_healthy_cluster_gives_every_check_something_to_look_at_and_nothing_to_say() -> None:
     diagnoses = run_checks(HEALTHY)
     assert [one.check.name for one in diagnoses] == [check.name for check in all_checks()]
-    unhealthy = [finding for one in diagnoses for finding in one.findings if finding.verdict is not Verdict.GOOD]
+    unhealthy = [finding for one in diagnoses for finding in one.findings if finding.verdict is not Rating.GOOD]
     assert unhealthy == []
 
 
@@ -379,8 +379,8 @@ ONE_BY_ONE = ("DHCP", "card wear", "kernel modules")
 
 @pytest.mark.parametrize(
     "case",
-    [case for case in CASES if case.verdict is not Verdict.GOOD and case.check not in ONE_BY_ONE],
+    [case for case in CASES if case.verdict is not Rating.GOOD and case.check not in ONE_BY_ONE],
     ids=lambda case: f"{case.check}: {case.words}",
 )
 def test_what_is_wrong_is_not_also_called_good(case):
-    assert (Verdict.GOOD, case.about) not in [(one.verdict, one.about) for one in findings(case.evidence, case.check)]
+    assert (Rating.GOOD, case.about) not in [(one.verdict, one.about) for one in findings(case.evidence, case.check)]

@@ -8,7 +8,7 @@ import pytest
 
 from picluster import __version__
 from picluster.core.model.snapshot import NodeState
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.evidence import (
     Unreached,
 )
@@ -30,12 +30,12 @@ from tests.monitoring.doctor.scene import (
 def test_who_holds_an_address_is_told_by_the_agent_that_hears_most(lonely):
     quorum = replace(HEALTHY.patients[0].snapshot.quorum, alive=(lonely,))
     [finding] = findings(spoiled(lonely, snapshot(addresses=(FREE,), quorum=quorum)), "held")
-    assert (finding.verdict, finding.seen) == (Verdict.GOOD, "web is held by pi1")
+    assert (finding.verdict, finding.seen) == (Rating.GOOD, "web is held by pi1")
 
 
 @pytest.mark.parametrize(
     ("voters", "tie_breaker", "together", "verdict"),
-    [(5, False, 2, Verdict.GOOD), (5, False, 3, WARNING), (4, True, 2, Verdict.GOOD), (4, True, 3, WARNING)],
+    [(5, False, 2, Rating.GOOD), (5, False, 3, WARNING), (4, True, 2, Rating.GOOD), (4, True, 3, WARNING)],
 )
 def test_a_strip_may_take_voters_with_it_as_long_as_a_majority_stays(voters, tie_breaker, together, verdict):
     names = [f"pi{number}" for number in range(1, voters + 1)]
@@ -83,7 +83,7 @@ def test_a_node_with_a_switch_of_its_own_is_no_common_fate():
     """Also where the majority needs it."""
     configuration = replace(INVENTORY.configuration, voters=("pi1", "pi2"))
     evidence = replace(HEALTHY, inventory=replace(INVENTORY, configuration=configuration))
-    assert [one.verdict for one in findings(evidence, "common fate")] == [Verdict.GOOD]
+    assert [one.verdict for one in findings(evidence, "common fate")] == [Rating.GOOD]
 
 
 def test_the_newest_version_among_the_nodes_is_the_one_to_install():

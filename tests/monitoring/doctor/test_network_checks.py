@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.evidence import (
     ArpProbe,
     ArpReply,
@@ -54,7 +54,7 @@ def test_a_node_is_one_of_those_that_answer_for_its_own_address() -> None:
         cable = replace(cable, addresses=(*cable.addresses, f"{FLOATING}/32"))
         return replace(one, facts=replace(one.facts, interfaces=(cable, wifi)))
 
-    assert findings(spoiled("pi2", taking), "one machine for each address")[0].verdict is Verdict.GOOD
+    assert findings(spoiled("pi2", taking), "one machine for each address")[0].verdict is Rating.GOOD
 
 
 def test_a_kernel_that_hides_its_peers_is_not_taken_for_a_firewall() -> None:
@@ -74,13 +74,13 @@ def test_a_pi_with_cable_and_wifi_in_one_network_has_each_address_once() -> None
         asked = (*(one.signs.answers or ()), ArpProbe("wlan0", (address("pi2"),), (ArpReply(address("pi2"), mac("pi2")),)))
         return replace(one, facts=replace(one.facts, interfaces=(cable, wifi)), signs=replace(one.signs, answers=asked))
 
-    assert findings(spoiled("pi2", both), "one machine for each address")[0].verdict is Verdict.GOOD
+    assert findings(spoiled("pi2", both), "one machine for each address")[0].verdict is Rating.GOOD
 
 
 def test_an_address_that_is_on_its_way_is_no_quarrel() -> None:
     """What no node was asked for, nobody judges."""
     nobody = ArpProbe("eth0", (), ())
-    assert findings(signs(answers=(nobody,)), "neighbours")[0].verdict is Verdict.GOOD
+    assert findings(signs(answers=(nobody,)), "neighbours")[0].verdict is Rating.GOOD
 
 
 @pytest.mark.parametrize(
@@ -97,4 +97,4 @@ def test_an_address_that_is_on_its_way_is_no_quarrel() -> None:
 )
 def test_nothing_is_called_good_that_had_nothing_to_be_compared_with(check, count, network, is_judged):
     evidence = replace(HEALTHY, patients=HEALTHY.patients[:count], network=network)
-    assert [one.verdict for one in findings(evidence, check)] == [Verdict.GOOD] * is_judged
+    assert [one.verdict for one in findings(evidence, check)] == [Rating.GOOD] * is_judged

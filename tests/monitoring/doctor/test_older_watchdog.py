@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.provision.node_context import WATCHDOG, WATCHDOG_DEVICE
 from picluster.provision.system_settings import WATCHDOG_DROP_IN
 from tests.monitoring.doctor.faults import UNKNOWN, WARNING, findings
@@ -26,7 +26,7 @@ def test_it_is_armed_unless_another_program_uses_it(state, is_taken):
 @pytest.mark.parametrize(
     ("state", "drop_in", "verdict", "advice"),
     [
-        ("active", "", Verdict.GOOD, "is armed"),
+        ("active", "", Rating.GOOD, "is armed"),
         ("inactive", None, WARNING, "--only system"),
         ("inactive", "", WARNING, "system-update"),
         ("", "", UNKNOWN, "only root"),

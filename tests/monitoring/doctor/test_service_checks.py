@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from tests.monitoring.doctor.faults import (
     findings,
     maintained,
@@ -19,7 +19,7 @@ from tests.monitoring.doctor.scene import (
 def test_a_service_that_was_stopped_by_hand_is_no_fault() -> None:
     evidence = serving(replace(HOME, stopped=True, nodes=HOME.nodes[1:]))
     [finding] = findings(evidence, "running")
-    assert (finding.verdict, finding.command) == (Verdict.GOOD, "picluster services start home -i home.toml")
+    assert (finding.verdict, finding.command) == (Rating.GOOD, "picluster services start home -i home.toml")
     assert findings(evidence, "second node") == ()
 
 

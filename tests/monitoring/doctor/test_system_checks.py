@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import run_checks
 from picluster.monitoring.doctor.evidence import (
     Evidence,
@@ -36,8 +36,8 @@ def test_some_boards_stay_off_unless_they_are_told_otherwise(model):
         return findings(Evidence([replace(one, signs=replace(one.signs, bootloader=settings))]), "boot on power")[0]
 
     assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\n").verdict is BAD
-    assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\nPOWER_OFF_ON_HALT=0\n").verdict is Verdict.GOOD
-    assert finding("[all]\nBOOT_UART=0\n").verdict is Verdict.GOOD
+    assert finding("[all]\nWAIT_FOR_POWER_BUTTON=1\nPOWER_OFF_ON_HALT=0\n").verdict is Rating.GOOD
+    assert finding("[all]\nBOOT_UART=0\n").verdict is Rating.GOOD
 
 
 @pytest.mark.parametrize(("check", "amount"), [("load", "98 % CPU"), ("memory", "812 MB")])
@@ -53,7 +53,7 @@ def test_the_finding_of_a_busy_board_names_the_app(check, amount):
 
 
 def test_a_pi_5_does_not_stay_off_unless_it_is_told_to():
-    assert findings(signs(bootloader="[all]\nWAIT_FOR_POWER_BUTTON=1\n"), "boot on power")[0].verdict is Verdict.GOOD
+    assert findings(signs(bootloader="[all]\nWAIT_FOR_POWER_BUTTON=1\n"), "boot on power")[0].verdict is Rating.GOOD
 
 
 def test_one_pi_alone_without_anything_is_judged_by_what_it_is() -> None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from picluster.core.texts.layout import wrap_text
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import Diagnosis, all_checks, run_checks
 from picluster.monitoring.doctor.evidence import Evidence, PowerSaving, Unreached
 from picluster.monitoring.doctor.findings import warning
@@ -81,7 +81,7 @@ def test_programs_are_told_everything_node_by_node() -> None:
     words = json.loads(json.dumps(as_json(run_checks(replace(HEALTHY, unreached={"pi9": Unreached("no answer")})))))
     assert words["checks"] == len(all_checks())
     assert words["found"]["bad"] == 1
-    [bad] = [one for one in words["findings"] if one["verdict"] == Verdict.BAD.value]
+    [bad] = [one for one in words["findings"] if one["verdict"] == Rating.BAD.value]
     assert (bad["check"], bad["node"], bad["group"]) == ("reached", "pi9", "nodes")
     assert bad["why"]
     assert bad["mend"]

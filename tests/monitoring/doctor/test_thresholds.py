@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.evidence import (
     SecurityUpdates,
 )
@@ -41,19 +41,19 @@ def copied(**changes):
 @pytest.mark.parametrize(
     ("check", "evidence", "verdict"),
     [
-        ("clock", facts(clock_s=NOW_S - 60, synchronised=False), Verdict.GOOD),
+        ("clock", facts(clock_s=NOW_S - 60, synchronised=False), Rating.GOOD),
         ("clock", facts(clock_s=NOW_S - 61, synchronised=False), WARNING),
         ("clock", facts(clock_s=NOW_S + 61, synchronised=False), WARNING),
-        ("security updates", signs(security_updates=SecurityUpdates(0, 7 * 86_400)), Verdict.GOOD),
+        ("security updates", signs(security_updates=SecurityUpdates(0, 7 * 86_400)), Rating.GOOD),
         ("security updates", signs(security_updates=SecurityUpdates(0, 7 * 86_400 + 1)), WARNING),
-        ("NetworkManager", signs(network_manager="[device]\nkeep-configuration=yes\nmanaged=no\n"), Verdict.GOOD),
-        ("losses", loss(4), Verdict.GOOD),
+        ("NetworkManager", signs(network_manager="[device]\nkeep-configuration=yes\nmanaged=no\n"), Rating.GOOD),
+        ("losses", loss(4), Rating.GOOD),
         ("losses", loss(5), WARNING),
-        ("NetworkManager", signs(network_manager="[device]\ncarrier-wait-timeout=5000\n"), Verdict.GOOD),
+        ("NetworkManager", signs(network_manager="[device]\ncarrier-wait-timeout=5000\n"), Rating.GOOD),
         ("NetworkManager", signs(network_manager="[device]\ncarrier-wait-timeout=4999\n"), WARNING),
-        ("secrets copied", copied(changed_s=NOW_S, copied_s=NOW_S), Verdict.GOOD),
+        ("secrets copied", copied(changed_s=NOW_S, copied_s=NOW_S), Rating.GOOD),
         ("secrets copied", copied(changed_s=NOW_S, copied_s=NOW_S - 1), WARNING),
-        ("secrets copied", copied(changed_s=NOW_S - 7 * 86_400 + 1, copied_s=None), Verdict.GOOD),
+        ("secrets copied", copied(changed_s=NOW_S - 7 * 86_400 + 1, copied_s=None), Rating.GOOD),
         ("secrets copied", copied(changed_s=NOW_S - 7 * 86_400, copied_s=None), WARNING),
     ],
 )

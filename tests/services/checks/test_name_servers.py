@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import run_checks
 from tests.monitoring.doctor.scene import FLOATING, HEALTHY, INVENTORY, mac, spoiled
 
@@ -34,7 +34,7 @@ def found(inventory=INVENTORY, **signs):
 )
 def test_another_server_by_ipv6_is_named_with_its_fix(signs, said):
     finding, *_ = found(**signs)
-    assert finding.verdict is Verdict.WARNING
+    assert finding.verdict is Rating.WARNING
     assert said in finding.seen
     assert "seen by pi2" in finding.seen
     assert "In your router, turn off" in finding.fix
@@ -42,7 +42,7 @@ def test_another_server_by_ipv6_is_named_with_its_fix(signs, said):
 
 def test_a_server_that_a_node_has_by_its_own_settings_was_not_announced():
     """NetworkManager tells the two apart, /etc/resolv.conf does not."""
-    assert [one.verdict for one in found(resolver="nameserver 2620:fe::fe")] == [Verdict.GOOD] * 2
+    assert [one.verdict for one in found(resolver="nameserver 2620:fe::fe")] == [Rating.GOOD] * 2
 
 
 @pytest.mark.parametrize(
@@ -58,8 +58,8 @@ def test_a_server_that_a_node_has_by_its_own_settings_was_not_announced():
 def test_a_node_that_asks_only_the_cluster_is_named(resolver, stuck):
     findings = [one for one in found(resolver=resolver) if "IPv6" not in one.seen]
     assert [(one.verdict, one.about) for one in findings] == {
-        True: [(Verdict.WARNING, "pi2")],
-        False: [(Verdict.GOOD, "")],
+        True: [(Rating.WARNING, "pi2")],
+        False: [(Rating.GOOD, "")],
     }[stuck]
 
 

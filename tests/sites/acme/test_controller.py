@@ -7,7 +7,7 @@ import pytest
 
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView, ServiceNodeView, ServiceView
-from picluster.core.vitals import Verdict
+from picluster.core.vitals import Rating
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.loader import list_inventory_warnings
@@ -147,12 +147,12 @@ def test_doctor_warns_at_a_quarter_of_the_lifetime(days):
         [finding] = check_certificates(Evidence([], gathered=(store,)))
         return finding.verdict
 
-    assert [verdict(share) for share in (0.7, 0.8, 1.1)] == [Verdict.GOOD, Verdict.WARNING, Verdict.BAD]
-    assert verdict(0.1, "") is verdict(0.1, replace(served, names=("other.org",))) is Verdict.BAD
-    assert verdict(0.1, "the reverse proxy does not answer") is Verdict.UNKNOWN
+    assert [verdict(share) for share in (0.7, 0.8, 1.1)] == [Rating.GOOD, Rating.WARNING, Rating.BAD]
+    assert verdict(0.1, "") is verdict(0.1, replace(served, names=("other.org",))) is Rating.BAD
+    assert verdict(0.1, "the reverse proxy does not answer") is Rating.UNKNOWN
 
 
 def test_doctor_tells_a_failed_renewal_once():
     note = "example.org was not renewed: wrong token"
     [finding] = check_certificates(Evidence([ExaminedNode("pi1", Facts(), snapshot=noting(note, note, ""))]))
-    assert (finding.verdict, finding.seen) == (Verdict.WARNING, note)
+    assert (finding.verdict, finding.seen) == (Rating.WARNING, note)
