@@ -19,7 +19,7 @@ from picluster.discovery.scan.hosts import Affiliation, is_pi, merge_into_hosts
 from picluster.discovery.scan.matching import Sign, classify_hosts, find_missing_board_settings
 from picluster.inventory import load
 from picluster.monitoring.doctor.evidence import Evidence, Network
-from picluster.monitoring.doctor.findings import Verdict
+from picluster.monitoring.doctor.findings import Rating
 from picluster.monitoring.doctor.network_checks import check_mdns
 from tests.discovery.scan.scene import INVENTORY, agent, card, found_of, heard, workstation
 
@@ -197,4 +197,4 @@ def test_a_floating_address_is_not_said_to_lack_mdns():
     assert evaluate_scan(scan, None, None).hindrances
     assert not evaluate_scan(scan, FLOATING, None).hindrances
     evidence = Evidence(patients=[], inventory=FLOATING, network=Network(hosts, ears, scan.ssh_addresses, ()))
-    assert [finding.verdict for finding in check_mdns(evidence)] == [Verdict.GOOD]
+    assert [finding.verdict for finding in check_mdns(evidence)] == [Rating.GOOD]
