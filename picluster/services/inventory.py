@@ -24,10 +24,9 @@ from picluster.services.name_service.dhcp import add_dhcp_settings
 from picluster.services.name_service.name_records import add_node_records
 from picluster.services.old_addresses import section as old_addresses
 from picluster.services.old_addresses.ports import explain_too_many_addresses
-from picluster.services.sections.placement_checks import check_placement
 from picluster.services.sections.reader import read_spec
 from picluster.services.sections.resolution import resolve_service
-from picluster.services.sections.validation import check_spec
+from picluster.services.sections.validation import check_placement, check_spec
 from picluster.volumes.inventory import read_volumes
 
 ONCE_LEASE_MS = 4_000

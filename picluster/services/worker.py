@@ -210,7 +210,7 @@ def _fetch_local_report(service: str, watch: AgentClient) -> ServiceReport | Non
 
 
 def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[CompanionPart]:
-    """Yield the companion's threads that the services need: for the card, rehearsals, the witness and checks."""
+    """Yield the companion's threads that the services need: for the card, rehearsals, probes and checks."""
     if place.inventory.services:
         from picluster.services.card.worker import watch_card  # noqa: PLC0415  saves memory on a Pi Zero
 
@@ -235,7 +235,7 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
     if place.mode is not Mode.LOOPBACK and any(
         service.container or service.answers_at for service in place.inventory.services
     ):
-        from picluster.services.witness.worker import watch_ways  # noqa: PLC0415  as above
+        from picluster.services.probes.worker import watch_ways  # noqa: PLC0415  as above
 
         yield CompanionPart("witness", partial(watch_ways, place, watch))
     if any(service.container and service.container.network.links.calls for service in place.inventory.services):

@@ -20,7 +20,7 @@ from picluster.provision.node_context import NodeImage
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.install.service_resources import LIST, unit_entry
-from picluster.services.updates.record import TrialResult, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from picluster.services.updates.versions import GroupVersion, ServiceContent
 from picluster.volumes.remote import holdings
@@ -64,12 +64,12 @@ class Updates(Rollout):
                 pi.install(name, offer.tag, offer.version)
             return True
         if name not in pi.running:
-            return to_plain(TrialResult(Verdict.IDLE, notes=(f"{name} is not running, so it had no trial",)))
+            return to_plain(TrialResult(TrialEnding.IDLE, notes=(f"{name} is not running, so it had no trial",)))
         offer, service = pi.offers.pop(name), pi.running[name]
         if is_broken(offer.tag) or offer.data:
             only_copies.set_aside(self.home, pi, service, "update-" if is_broken(offer.tag) else "rolled-back-")
         if is_broken(offer.tag):
-            return to_plain(TrialResult(Verdict.UNDONE, "it keeps crashing"))
+            return to_plain(TrialResult(TrialEnding.UNDONE, "it keeps crashing"))
         before = [oracle.read(folder) for folder in self.home.folders(pi, service)]
         pi.previous[name] = SimpleNamespace(tag=pi.tags[name], version=pi.version(name), data=before, after=offer.version)
         for folder, data in zip(self.home.folders(pi, service), offer.data or before, strict=True):
@@ -80,7 +80,7 @@ class Updates(Rollout):
         for volume in service.volumes:
             os.setxattr(pi.data(volume), MARK, offer.version.mark.encode())
         self.home.write(pi, service)
-        return to_plain(TrialResult(Verdict.PROVEN))
+        return to_plain(TrialResult(TrialEnding.PROVEN))
 
 
 class History:

@@ -54,7 +54,7 @@ TARGETS = {
     "deliveries": Target("services/mounted_folders/commands/delivery.py", "services/mounted_folders"),
     "stores": Target("core/node_stores.py controller/emptying/left_behind.py", "controller/test_node_stores.py"),
     "standalone-layers": Target(
-        "services/layers/standalone.py runtime/system/layers/standalone.py runtime/system/runs.py",
+        "services/layers/standalone.py runtime/system/layers/standalone.py runtime/system/stop.py",
         "services/layers/test_standalone.py runtime/test_standalone_layers.py runtime/test_leftovers.py",
     ),
     "undoing": Target(
@@ -155,7 +155,7 @@ TARGETS = {
     ),
     "services/layers": Target(
         "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py "
-        "runtime/system/layers/renames.py services/layers/remote/restored_layers.py",
+        "runtime/system/layers/placement.py services/layers/remote/restored_layers.py",
         "services/layers runtime/test_renamed_layers.py",
     ),
     "moves/plan": Target(
@@ -173,9 +173,9 @@ TARGETS = {
         "services/card/test_verification.py",
         "services/containers/test_damaged_store.py",
     ),
-    "services/witness": Target(
-        "services/witness/ways.py agent/hosting/reachability.py services/health/called_ports.py",
-        "services/witness agent/test_reachability.py agent/hosting/test_readiness.py apps/links/test_plan.py",
+    "services/probes": Target(
+        "services/probes/ways.py agent/hosting/reachability.py services/health/called_ports.py",
+        "services/probes agent/test_reachability.py agent/hosting/test_readiness.py apps/links/test_plan.py",
     ),
     "old-addresses": Target(
         "services/old_addresses/ports.py controller/old_addresses/commands/handover.py",

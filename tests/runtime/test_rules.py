@@ -6,10 +6,10 @@ from hypothesis import strategies as st
 
 from picluster.core.conditions.reasons import Code
 from picluster.core.unit_steps import RESTORE_UNFINISHED
+from picluster.runtime.rules.container_firewall import build_name_server_options, list_reachable_resolvers
 from picluster.runtime.rules.layer_choice import LayerChange, LayerKey, digest_settings, plan_layer_change
-from picluster.runtime.rules.logs import complete_log
-from picluster.runtime.rules.name_server import build_name_server_options, list_reachable_resolvers
 from picluster.runtime.rules.ports import UdpPorts, list_udp_ports
+from picluster.runtime.system.logs import complete_log
 from picluster.runtime.unit_settings import Ports, UnitSettings, format_settings_lines
 from tests.podman import settings_of
 

@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from picluster.errors import PiclusterError
-from picluster.runtime.rules.seed_archive import parse_seed_archive
+from picluster.runtime.rules.seed_listing import parse_seed_archive
 from picluster.runtime.system.mounts import folders, seeds
 from picluster.runtime.system.mounts.seed_marks import MARK, is_seed_new
 from picluster.runtime.system.mounts.seeds import NotDeliveredError, apply_seed

@@ -16,7 +16,7 @@ from picluster.core.requests import answer_request_line
 from picluster.core.system.clock import BootClock
 from picluster.errors import VolumeError
 from picluster.runtime.system.checks import watch_health
-from picluster.runtime.system.reverse_proxy import await_handover
+from picluster.runtime.system.steps import await_handover
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.mounted_folders.system.source import SeedSource
 from picluster.services.rules.effects import Permit

@@ -13,7 +13,7 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.vitals import Rating
 from picluster.dashboard.navigation import Navigation, Page
 from picluster.dashboard.screen import View
-from picluster.services.checks.volumes import check_card_wear
+from picluster.services.checks.storage import check_card_wear
 from picluster.services.system.card_writes import report_card_writes
 from picluster.volumes.system.write_rate import WriteRate, read_card_bytes
 from tests.dashboard.example import HOUSE

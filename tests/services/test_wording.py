@@ -10,10 +10,10 @@ from picluster.inventory import load
 from picluster.inventory.groups import ServiceGroup
 from picluster.services.card.system.direct_exec import find_start_failure, parse_exec_arguments
 from picluster.services.commands.kept_data import describe_kept_data
-from picluster.services.logs.merging import MergedLog
+from picluster.services.commands.logs import MergedLog
 from picluster.services.logs.remote.reader import PRESENT, Query
 from picluster.services.rehearsals.results import CopyResult, judge_failure
-from picluster.services.updates.record import TrialResult, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.rollout import UpdateOutcome, describe_failure
 from picluster.volumes.kept_descriptions import KIND_DESCRIPTIONS
 from picluster.volumes.kept_requests import KeptPiece
@@ -35,9 +35,9 @@ def describe_set_aside_data(_folder):
 
 def describe_failed_updates(_folder):
     inventory = load(ONCE, "")
-    undone = TrialResult(Verdict.UNDONE, "it exited with code 3", ("no such table",))
+    undone = TrialResult(TrialEnding.UNDONE, "it exited with code 3", ("no such table",))
     for result in (
-        replace(undone, verdict=Verdict.REFUSED),
+        replace(undone, verdict=TrialEnding.REFUSED),
         undone,
         replace(undone, unsaved=("/srv/diary",)),
         replace(undone, is_down=True),

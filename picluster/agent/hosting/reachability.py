@@ -1,6 +1,6 @@
 """What other nodes say of a client's way to this node's services, and what this node says of theirs.
 
-The companions try these ways (`picluster.services.witness`). A way is blocked only if every witness that can tell says so.
+The companions try these ways (`picluster.services.probes`). A way is blocked only if every witness that can tell says so.
 """
 
 from __future__ import annotations

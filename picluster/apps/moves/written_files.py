@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from picluster.apps.moves.listings import Listing
 from picluster.core.model.containers import Volume
-from picluster.runtime.rules.seed_archive import STORES
+from picluster.runtime.rules.seed_listing import STORES
 from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.layers.remote.caches import is_cache
 from picluster.services.layers.usage import make_printable

@@ -28,8 +28,7 @@ from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.system.running_containers import refuse_paused_service
-from picluster.services.system.container_entry import enter_container
-from picluster.services.system.container_process import ContainerCommand
+from picluster.services.system.container_entry import ContainerCommand, enter_container
 from picluster.volumes.remote import swap
 from picluster.volumes.system.btrfs import PLACE
 

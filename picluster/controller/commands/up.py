@@ -50,7 +50,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, split_inventory_and_names
 from picluster.provision.commands.chosen_nodes import LimitOption, split_names
 from picluster.provision.commands.early_login import EarlyConnector, log_in_early
-from picluster.services.updates.commands.consent import WithoutBackupOption
+from picluster.services.commands.update_consent import WithoutBackupOption
 
 if TYPE_CHECKING:
     from picluster.provision.commands.ssh_session import Session

@@ -35,9 +35,9 @@ from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Plan
 from picluster.services.builds.commands.review import BuildReview, BuildScope
 from picluster.services.commands.container_images import open_container_images
+from picluster.services.commands.update_consent import confirm_irreversible
 from picluster.services.system.image_registry import layer_directory
 from picluster.services.system.node_images import NodeImages
-from picluster.services.updates.commands.consent import confirm_irreversible
 from picluster.volumes.commands.disk_erasure import DiskErasureConsent
 
 MAX_PLANNING_ATTEMPTS = 5

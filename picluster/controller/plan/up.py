@@ -56,8 +56,7 @@ from picluster.services.layers.usage import GetLayerUsage
 from picluster.services.mounted_folders.commands.delivery import FILE_CONFLICT, FolderDelivery
 from picluster.services.orders.control import describe_broken_change
 from picluster.services.updates.deployment import Deployment, DeploymentResult
-from picluster.services.updates.notices import describe_effects
-from picluster.services.updates.planner import UpdatePlanner
+from picluster.services.updates.planner import UpdatePlanner, describe_effects
 from picluster.services.updates.rollout import UpdateOutcome
 from picluster.services.updates.update import UpdateContext
 

@@ -43,7 +43,7 @@ class Task:
     shares: tuple[str, ...] = ()
     """Paths that have to be on a mounted file system."""
     priority: int | None = None
-    """The priority in the queue of starts, in which only apps wait (`picluster.services.rules.start_queue`)."""
+    """The priority in the queue of starts, in which only apps wait (`picluster.services.rules.queues`)."""
     start_ms: int = 0
     """How long its app took in a rehearsal here."""
     used_mb: int = 0

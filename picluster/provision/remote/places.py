@@ -26,7 +26,7 @@ UNDONE_UPDATES_FILE = f"{STATE}/undone-updates.json"
 APPLIED_SETTINGS_FILE = f"{STATE}/applied.json"
 NEW_VOLUMES_FOLDER = "new-volumes"
 OTHER_NAMES_FOLDER = "other-names"
-"""`picluster.runtime.system.layers.renames` describes its files."""
+"""`picluster.runtime.system.layers.placement` describes its files."""
 REMOVED_VOLUMES_FILE = f"{STATE}/left-volumes.json"
 
 

@@ -1,12 +1,15 @@
-"""Runs commands inside a container, to see whether it is ready or healthy.
+"""Runs commands inside a container to see whether it is ready or healthy, and tells systemd (man 3 sd_notify).
 
-They call crun: `podman exec` would take as long as a start, and write its database to the card each time.
+The checks call crun: `podman exec` would take as long as a start, and write its database to the card each time.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import select
+import socket
+import struct
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -17,7 +20,41 @@ from picluster.core.portable.processes import capture, run_interactively
 from picluster.core.unit_steps import HEALTH_LOOP
 from picluster.runtime.system.notes import read_text, say, write_text
 from picluster.runtime.system.programs import list_children, read_command_line
-from picluster.runtime.system.supervisor import Supervisor
+
+CONFIRMATION_S = 30.0
+
+
+class Supervisor:
+    """Unlike a daemon, a start waits for a systemd that is busy: no message may be lost."""
+
+    def __init__(self) -> None:
+        name = os.environ.get("NOTIFY_SOCKET", "")
+        self._address = "\0" + name[1:] if name.startswith("@") else name
+
+    def hide_from_programs(self) -> None:
+        os.environ.pop("NOTIFY_SOCKET", None)
+
+    def extend_time_limit(self, seconds: int) -> None:
+        self._send(f"EXTEND_TIMEOUT_USEC={seconds * 1_000_000}")
+
+    def report_main_process(self, pid: int) -> None:
+        self._send(f"MAINPID={pid}")
+
+    def report_ready(self, main_pid: int = 0) -> None:
+        """Return when systemd has read the message. It drops one whose sender has gone by then."""
+        self._send(f"MAINPID={main_pid}\nREADY=1" if main_pid else "READY=1")
+        reader, writer = os.pipe()
+        self._send("BARRIER=1", writer)
+        os.close(writer)
+        select.select([reader], [], [], CONFIRMATION_S)
+        os.close(reader)
+
+    def _send(self, text: str, descriptor: int | None = None) -> None:
+        rights = [] if descriptor is None else [(socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", descriptor))]
+        if self._address:
+            with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+                sender.sendmsg([text.encode()], rights, 0, self._address)
+
 
 READY_CHECK_S = 60
 LAST_EXTENDED_TURN = 470

@@ -18,8 +18,7 @@ from picluster.core.system.network.namespaces import CLONE_NEWNS, MS_PRIVATE, MS
 from picluster.runtime.layer_places import MARK, SET_ASIDE
 from picluster.runtime.rules.layer_choice import ANY_SETTINGS, CURRENT, LayerKey
 from picluster.runtime.system.card import STORE, STORED_LAYERS
-from picluster.runtime.system.layers.selection import MANAGED, read_architecture
-from picluster.runtime.system.layers.store import begin_layer
+from picluster.runtime.system.layers.selection import MANAGED, begin_layer, read_architecture
 from picluster.runtime.system.mounts.folders import open_folder
 from picluster.runtime.system.mounts.kernel import detach
 from picluster.runtime.system.notes import complain, read_text, remove_file

@@ -32,7 +32,7 @@ from picluster.provision.remote.failure import Failure
 from picluster.runtime.places import CONTAINER_MARK, PINS, UPDATES
 from picluster.runtime.rules.one_off import LABEL, PROGRAM, InstalledUnit, OneOff, OneOffPlan
 from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
-from picluster.runtime.system.hook_server import serve_hook
+from picluster.runtime.system.hook import serve_hook
 from picluster.runtime.system.mounts.first_files import NewContainer
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.network.links import connect_or_log

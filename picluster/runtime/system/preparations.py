@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 
-from picluster.runtime.system.layers.placement import place_layers
-from picluster.runtime.system.layers.renames import follow_rename
+from picluster.runtime.system.layers.placement import follow_rename, place_layers
 from picluster.runtime.system.layers.selection import PIN, open_layers, select_layer
 from picluster.runtime.system.layers.standalone import set_outdated_layer_aside
 from picluster.runtime.system.mounts.databases import renew_folder, widen_commit_log

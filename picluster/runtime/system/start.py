@@ -14,10 +14,10 @@ from picluster.runtime.places import CONMON_PID, CONTAINER_MARK, log_path
 from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
 from picluster.runtime.rules.ports import list_udp_ports
 from picluster.runtime.system.card import repair_layer_links
-from picluster.runtime.system.checks import await_ready, watch_health
-from picluster.runtime.system.hook_server import serve_hook
-from picluster.runtime.system.layers.faults import note_mount_fault
+from picluster.runtime.system.checks import Supervisor, await_ready, watch_health
+from picluster.runtime.system.hook import serve_hook
 from picluster.runtime.system.layers.notices import forget_fault, note_skipped_layer
+from picluster.runtime.system.layers.overlay import note_mount_fault
 from picluster.runtime.system.layers.selection import follow_request
 from picluster.runtime.system.layers.standalone import count_start
 from picluster.runtime.system.logs import prepare_log
@@ -30,9 +30,7 @@ from picluster.runtime.system.notes import read_text
 from picluster.runtime.system.preparations import plant_seed, prepare_files
 from picluster.runtime.system.private_values import pass_privately, reveal_settings
 from picluster.runtime.system.programs import list_children, read_command_line, report_failure
-from picluster.runtime.system.runs import forget_run, note_ready, note_run
-from picluster.runtime.system.stop import find_exit_code, remove_container
-from picluster.runtime.system.supervisor import Supervisor
+from picluster.runtime.system.stop import find_exit_code, forget_run, note_ready, note_run, remove_container
 from picluster.runtime.unit_settings import UnitSettings
 
 NOT_CREATED = (125, 126, 127)

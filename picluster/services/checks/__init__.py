@@ -2,7 +2,7 @@
 
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.findings import for_each_node
-from picluster.services.checks import layers, name_servers, running, shared_folders, volumes
+from picluster.services.checks import name_servers, running, storage
 
 PART = Checks(
     (
@@ -13,13 +13,13 @@ PART = Checks(
             "a service survives the failure of its Pi only if another one can run it",
             running.check_successors,
         ),
-        Check("volume space", "services", "a service cannot write to a full volume", volumes.check_volume_space),
-        Check("card wear", "services", "writes wear out SD cards", volumes.check_card_wear),
+        Check("volume space", "services", "a service cannot write to a full volume", storage.check_volume_space),
+        Check("card wear", "services", "writes wear out SD cards", storage.check_card_wear),
         Check(
             "container files",
             "services",
             "what a container writes outside its mounts takes up space in its volume and is copied to other Pis",
-            for_each_node(layers.check_layers),
+            for_each_node(storage.check_layers),
         ),
         Check(
             "kernel modules",
@@ -46,7 +46,7 @@ PART = Checks(
             "shared databases",
             "services",
             "SQLite needs locks and shared memory that do not work across machines, so it hangs or loses data",
-            shared_folders.check_shared_databases,
+            storage.check_shared_databases,
         ),
         Check("maintenance", "services", "services are not started or moved during maintenance", running.check_maintenance),
     )

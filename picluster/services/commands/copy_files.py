@@ -6,9 +6,10 @@ import base64
 import json
 import math
 import re
+import shlex
 import sys
 import tarfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -22,7 +23,7 @@ from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import DryRunOption, flag, word
 from picluster.core.model.inventory import Node
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.model.serialization import from_plain
+from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
@@ -31,15 +32,49 @@ from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
+from picluster.runtime.rules.one_off import OneOff
 from picluster.services.commands.running_container import choose_container, is_container_up, reach_container
 from picluster.services.files.messages import DATA, CopyOrder, CopySummary, describe_error
-from picluster.services.files.requests import CopyRequest, UploadFiles
 from picluster.services.files.system.downloads import choose_owners, open_spool
 from picluster.services.files.system.packing import PIECE_BYTES, Tree, list_tree, pack_tree
 from picluster.services.files.system.unpacking import unpack_tree
 from picluster.services.orders.control import get_service_view
 from picluster.services.outgoing.folder_filter import FolderFilter, find_private_files
 from picluster.services.outgoing.private_files import PrivateFiles
+
+PROGRAM = ("/opt/picluster/bin/python3", "-I", "-B", "-m", "picluster.services.files.system.container_side")
+
+
+class CopyRequest(CommandRequest[bool]):
+    """Run a copy on a node. The answer tells whether it has succeeded, and the lines go to the caller as they come."""
+
+    rights = Rights.ROOT
+    is_stream = True
+    order: CopyOrder
+    is_running: bool
+    """Whether the container runs. Otherwise the node sets one up with its layer and mounts."""
+
+    def command(self) -> str:
+        """Return the shell command that runs the node's side of the copy, with the order as JSON."""
+        words = (*PROGRAM, json.dumps(to_plain(self.order)))
+        return shlex.join(words if self.is_running else OneOff(self.order.container, words, is_for_files=True).list_words())
+
+    def read(self, reply: Reply) -> bool:
+        """Tell whether the copy has succeeded."""
+        return reply.code == 0
+
+
+class UploadFiles(CopyRequest, UploadRequest[bool]):
+    """Copy the files of a tar archive into a container."""
+
+    archive: Iterable[bytes]
+
+    def pieces(self) -> Iterable[bytes]:
+        """Return the chunks of the tar file, which are sent as the command's input."""
+        return self.archive
+
 
 CONTAINER_PATH = re.compile(r"(\w[\w.-]+(?:/[\w.-]+)?):(.*)", re.DOTALL)
 """The form APP:PATH. A name needs two characters, since one letter before the colon is a drive of Windows."""

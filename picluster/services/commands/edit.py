@@ -36,10 +36,9 @@ from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, open_session
-from picluster.services.commands.copy_files import MissingPathError, send_copy_request
+from picluster.services.commands.copy_files import CopyRequest, MissingPathError, UploadFiles, send_copy_request
 from picluster.services.commands.running_container import ContainerAccess, choose_service, is_container_up, reach_container
 from picluster.services.files.messages import CopyOrder
-from picluster.services.files.requests import CopyRequest, UploadFiles
 from picluster.services.health.failed_starts import FailedStarts
 from picluster.services.health.readiness_wait import fetch_last_lines
 from picluster.services.orders.control import await_start, change_service_state, get_service_view

@@ -36,8 +36,8 @@ from picluster.provision.node_context import list_planned_services
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.service_options import ServiceArgument
-from picluster.services.updates.commands.consent import WithoutBackupOption, confirm_irreversible
-from picluster.services.updates.last_update import LastUpdate
+from picluster.services.commands.update_consent import WithoutBackupOption, confirm_irreversible
+from picluster.services.updates.record import LastUpdate
 from picluster.services.updates.requests import GetLastUpdate, SetContainers, StageRollback
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from picluster.services.updates.shared_data import list_data_users, list_outside_data

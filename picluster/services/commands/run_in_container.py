@@ -22,8 +22,12 @@ from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import open_session
 from picluster.runtime.rules.one_off import OneOff
-from picluster.services.commands.exec_arguments import separate_exec_command
-from picluster.services.commands.exec_in_container import AS_ROOT, ProcessOptions, build_node_ssh_command
+from picluster.services.commands.exec_in_container import (
+    AS_ROOT,
+    ProcessOptions,
+    build_node_ssh_command,
+    separate_exec_command,
+)
 from picluster.services.commands.running_container import (
     choose_container,
     list_dependencies,

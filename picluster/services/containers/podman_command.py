@@ -23,8 +23,7 @@ from picluster.core.model.services import Service
 from picluster.runtime.places import INTERNAL, log_path
 from picluster.runtime.rules.podman_arguments import add_options, format_publish_option
 from picluster.runtime.unit_settings import BindMount, Pair, Ports, UnitSettings
-from picluster.services.containers.conflicts import resolve_conflicts
-from picluster.services.containers.docker_defaults import add_docker_defaults
+from picluster.services.containers.docker_defaults import add_docker_defaults, resolve_conflicts
 from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import add_name_server, has_name_server
 

@@ -29,7 +29,7 @@ from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.daemon.world import ExecutorDependencies
-from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.queues import StartQueue
 from picluster.services.system.card_reader import CardReader
 from picluster.services.system.memory_watch import read_free_memory_mb, watch_memory
 from picluster.services.system.reported_version import UNKNOWN_VERSION, read_reported_version

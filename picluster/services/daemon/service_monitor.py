@@ -22,10 +22,9 @@ from picluster.core.model.volume_notes import (
 from picluster.services.daemon.share_watch import ShareWaits, ShareWatch
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.crash_loops import CrashHistory, build_failure_reason
-from picluster.services.rules.exits import ExitHistory
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
-from picluster.services.rules.restarts import RestartState
+from picluster.services.rules.restarts import ExitHistory, RestartState
 from picluster.services.rules.start_blockers import Obstacles
 from picluster.services.rules.unit_view import GONE, UNKNOWN, UnitView
 

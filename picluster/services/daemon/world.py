@@ -13,7 +13,7 @@ from picluster.core.model.executor_messages import (
     ServiceLease,
 )
 from picluster.services.daemon.start_permits import Permits
-from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.queues import StartQueue
 
 
 class Systemd(Protocol):

@@ -11,7 +11,7 @@ CONTAINERS = Table("inet picluster_containers")
 PRIVATE = Table("ip picluster_private")
 DECOY = Table("ip picluster_decoy")
 DECOY_PORT = 7652
-"""Other nodes probe this port to learn whether clients would reach a container here (`picluster.services.witness`)."""
+"""Other nodes probe this port to learn whether clients would reach a container here (`picluster.services.probes`)."""
 
 
 def list_container_rules(services: Sequence[Service]) -> Iterator[str]:

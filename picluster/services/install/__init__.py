@@ -2,9 +2,8 @@
 
 from picluster.provision.needs import Needs
 from picluster.services.card.install import build_card_resources
-from picluster.services.install.executor import list_executor_resources
+from picluster.services.install.agent_units import list_executor_resources, list_rehearser_resources
 from picluster.services.install.logs import list_log_units
-from picluster.services.install.rehearser import list_rehearser_resources
 
 PART = Needs(
     resources=lambda context: (

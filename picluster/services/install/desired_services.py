@@ -41,7 +41,6 @@ from picluster.services.containers.name_server import DNSMASQ, has_name_server
 from picluster.services.containers.private_values import collect_values, values_path
 from picluster.services.install import node_services
 from picluster.services.install.draining import drain_path, format_drain_unit, needs_drain_unit
-from picluster.services.install.layers import list_disposable_files
 from picluster.services.install.logs import LOG_FOLDER, list_allowance_files
 from picluster.services.install.node_services import (
     NodeServices,
@@ -51,7 +50,7 @@ from picluster.services.install.node_services import (
     list_modules,
     list_seed_pieces,
 )
-from picluster.services.install.runtime import list_runtime_resources
+from picluster.services.install.runtime import list_disposable_files, list_runtime_resources
 from picluster.services.install.service_resources import (
     DropIn,
     EverywhereUnit,

@@ -20,7 +20,7 @@ from picluster.core.model.containers import (
     is_within,
 )
 from picluster.core.model.services import RunMode, Service
-from picluster.services.containers.conflicts import normalize_capability
+from picluster.services.containers.docker_defaults import normalize_capability
 from picluster.services.containers.option_names import KNOWN_OPTIONS
 
 SERVICE_FIELDS = ("check", "start_s", "stop_s", "restart", "seeds")

@@ -1,17 +1,42 @@
-"""Turns the way in which the copies of an app have ended into the result of its rehearsal."""
+"""Turns the way in which the copies of an app have ended into the result of its rehearsal, or into another try."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from picluster.core.conditions.working import compare_containers
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
+from picluster.errors import CopyTooLargeError, GaveWayError, PiclusterError
 from picluster.services.containers.image import PAGE_SIZE_FIX, advise_on_page_size
 from picluster.services.rehearsals.records import SHOWN_LINES, redact_line
+
+PAUSES_S = (1.0, 5.0)
+Result = TypeVar("Result")
+
+
+def retry_on_setup_error(
+    attempt: Callable[[], Result], say: Callable[[str], None], pause: Callable[[float], None]
+) -> Result:
+    """Call `attempt` up to three times with pauses, and return its first result, or raise the error of the last call.
+
+    Only PiclusterError and OSError cause a retry, which `say` announces. A rehearsal that has given way or is too large is
+    not repeated. A setup fails, for example, when a newer copy has just replaced its data.
+    """
+    for pause_s in PAUSES_S:
+        try:
+            return attempt()
+        except (GaveWayError, CopyTooLargeError):
+            raise
+        except (PiclusterError, OSError) as error:
+            say(f"{error}; trying again")
+            pause(pause_s)
+    return attempt()
+
 
 ILLEGAL_INSTRUCTION = 132
 MOST_PARTS = 20

@@ -34,9 +34,8 @@ from picluster.services.rules.held_address import (
     stop_in_reverse_order,
 )
 from picluster.services.rules.pauses import DYING_NS, KillCause, Pauses
-from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.queues import StartQueue, StopQueue
 from picluster.services.rules.state_history import StateHistory, translate_unit_state
-from picluster.services.rules.stop_queue import StopQueue
 from picluster.services.rules.unit_view import GONE, UnitView
 
 KILL_NS = STOPPING_MS * NS_PER_MS

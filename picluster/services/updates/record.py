@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 import json
-from dataclasses import replace
+from collections.abc import Mapping
+from dataclasses import field, replace
 from typing import Any, cast
 
 from picluster.core.frozen import frozen_dataclass
@@ -13,6 +14,50 @@ from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import ProvisionError
 from picluster.provision.versions import Version
 from picluster.services.updates.items import Item, parse_item, serialize_item
+
+
+@frozen_dataclass
+class LastUpdate:
+    """What a node tells of the last update of some services, which a rollback would take back.
+
+    The fields are the JSON of `services rollback --dry-run`.
+    """
+
+    id: str = ""
+    name: str = ""
+    """The name that the group of services had then."""
+    versions: str = ""
+    """This is equal on nodes that went from the same version to the same one. It is short, since it covers secrets."""
+    number: int = 0
+    """The number of the installed version."""
+    changed: tuple[str, ...] = ()
+    """The names of the services that the update has changed."""
+    units: tuple[str, ...] = ()
+    running: tuple[str, ...] = ()
+    """Those of the units that keep running in a rollback that keeps the data."""
+    app: str = ""
+    """The app whose containers the update has exchanged in the inventory, if any."""
+    sections: str = ""
+    """The earlier containers of `app`, in the inventory's stored format."""
+    unsaved: tuple[str, ...] = ()
+    """The paths of the volumes that were too large to save."""
+    tried_s: float = 0.0
+    """The time of the update, in seconds since 1970."""
+    uses_data: bool = False
+    """Whether the update has saved any volume, which a rollback would put back."""
+    has_data: bool = False
+    """Whether this node still has the earlier data."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """The ID of each service's earlier image."""
+    has_files: bool = False
+    """Whether the update has changed files that the owner has given."""
+    written: int = 0
+    """How many files of the data were written since the update."""
+    newest: tuple[str, ...] = ()
+    """The paths of the few files that were written last, those in mounts first."""
+    address_note: str = ""
+    """A note for the owner if the services have got another address, which stays."""
+
 
 ITEM_FIELDS = ("new", "old", "leftovers")
 VERSION_FIELDS = ("version", "version_before")
@@ -140,7 +185,7 @@ class UpdateRecord:
         raise ProvisionError(f"the record of an update cannot be read: {problem}")
 
 
-class Verdict(enum.Enum):
+class TrialEnding(enum.Enum):
     """How a trial or a rehearsal of a new version has ended."""
 
     PROVEN = "proven"
@@ -157,7 +202,7 @@ class Verdict(enum.Enum):
 class TrialResult:
     """The result of a trial, as the node reports it."""
 
-    verdict: Verdict
+    verdict: TrialEnding
     reason: str = ""
     """Why the new version has failed. With `PROVEN`, it was kept nevertheless."""
     lines: tuple[str, ...] = ()

@@ -8,9 +8,8 @@ from picluster.core.model.serialization import from_plain
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.nodes.requests import Reply, SoftwareRequest
-from picluster.services.updates.last_update import LastUpdate
 from picluster.services.updates.node_paths import PROGRAM
-from picluster.services.updates.record import Conclusion, TrialOptions, TrialResult
+from picluster.services.updates.record import Conclusion, LastUpdate, TrialOptions, TrialResult
 
 Value = TypeVar("Value")
 

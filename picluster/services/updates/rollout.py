@@ -28,7 +28,14 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import Version, stamp_name
-from picluster.services.updates.record import Conclusion, TrialOptions, TrialResult, UpdateRecord, Verdict, offer_stamp_name
+from picluster.services.updates.record import (
+    Conclusion,
+    TrialEnding,
+    TrialOptions,
+    TrialResult,
+    UpdateRecord,
+    offer_stamp_name,
+)
 from picluster.services.updates.requests import FinishUpdate, StageUpdate, TryUpdate, UpdateRequest
 from picluster.services.updates.shared_data import list_data_users, list_outside_data
 
@@ -156,7 +163,7 @@ class Rollout:
         options = TrialOptions(rehearse=rehearses, unsaved=not outcome.undoes, keep=not outcome.undoes)
         for name in trial_nodes:
             result = tried[name] if tried else self._run_trial(group, name, outcome, options)
-            if result.verdict is Verdict.UNSAVED:
+            if result.verdict is TrialEnding.UNSAVED:
                 risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy and has no backup: {result.reason}"
                 if not self._confirm(f"{risk}. If the new version fails, this data cannot be rolled back. Continue?"):
                     outcome.failure = f"{outcome.subject} is unchanged because {risk}\n{UNSAVED_ADVICE}"
@@ -164,10 +171,10 @@ class Rollout:
                 options = replace(options, unsaved=True)
                 result = self._run_trial(group, name, outcome, options)
             outcome.notes += [f"{name}: {note}" for note in result.notes]
-            if result.verdict is Verdict.IDLE:
+            if result.verdict is TrialEnding.IDLE:
                 continue
             untried_nodes.remove(name)
-            if result.verdict is not Verdict.PROVEN:
+            if result.verdict is not TrialEnding.PROVEN:
                 outcome.failure = describe_failure(result, name, outcome, group, self._inventory)
                 outcome.is_undone = True
                 break
@@ -389,7 +396,7 @@ def describe_failure(
     names = outcome.subject
     outside = (*(service.name for service in group.outside), *list_outside_data(inventory, group))
     unrestored = " and ".join(dict.fromkeys((*result.unsaved, *outside)))
-    if result.verdict is Verdict.REFUSED:
+    if result.verdict is TrialEnding.REFUSED:
         text = f"{names} is unchanged because the new version failed in its rehearsal on {node}: {result.reason}"
     elif unrestored or result.is_down:
         text = f"the new version of {names} failed on {node}: {result.reason}\nThe earlier version was reinstalled"
@@ -400,7 +407,7 @@ def describe_failure(
     else:
         text = f"{names} was rolled back on {node} because the new version failed: {result.reason}"
     remarks = [f"{' and '.join(outcome.updated)} kept the new version, which works there"] if outcome.updated else []
-    if result.verdict is Verdict.UNDONE and not outcome.reloads and (users := list_data_users(inventory, group)):
+    if result.verdict is TrialEnding.UNDONE and not outcome.reloads and (users := list_data_users(inventory, group)):
         fate = "may have been rolled back" if result.unsaved or group.outside else "was rolled back"
         remarks.append(f"Anything that {' and '.join(users)} wrote to {names} during the trial {fate} too")
     return "\n".join([text, *(f"| {line}" for line in result.lines), *remarks])

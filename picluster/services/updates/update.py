@@ -9,6 +9,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.groups import ServiceGroup, sort_by_start_order
 from picluster.inventory.images.builds import is_built_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
@@ -20,7 +21,26 @@ from picluster.services.updates.addresses import describe_new_address
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem
 from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
-from picluster.services.updates.running_databases import find_reason_to_stop, is_database
+
+
+def is_database(service: Service) -> bool:
+    """An image that is merely named like a known database does not count."""
+    return service.container is not None and find_known_image(service.container.image).role is ImageRole.DATABASE
+
+
+def find_reason_to_stop(database: Service, restarted: Collection[str]) -> str:
+    """Return why the database has to restart with these services, or an empty string if it can keep running.
+
+    If it keeps running, the data for an undo is a snapshot of the running database: the state after a power cut at one
+    instant, as in every takeover. That has all committed writes only if the program is a database, and if one snapshot
+    covers all of its files. A store such as Redis saves its memory when it stops, so it is stopped.
+    """
+    if needed := [name for name in database.after if name in restarted]:
+        return f"it needs {' and '.join(needed)}"
+    if len(database.volumes) != 1 or not database.mounted_volumes or not database.volumes[0].copy_s:
+        return "its data can be saved while it runs only if all of it is in one volume with snapshot copies"
+    return ""
+
 
 SHARED_STAMPS = (LIST, "images")
 """These cover all services of a node, so no undo takes them back."""

@@ -10,7 +10,7 @@ from picluster.core.app_marks import AppMark, AppPlace, find_absence, find_lates
 from picluster.core.model.services import ServiceOrder
 from picluster.core.texts.services import describe_place
 from picluster.errors import ControlError
-from picluster.services.commands.service_lines import service_to_json
+from picluster.services.commands.list_services import service_to_json
 from picluster.services.orders.mark_storage import collect_marks, store_marks
 from tests.agent.hosting.test_kept_orders import BRIEF_STOP, HOME, START, House
 from tests.agent.support.three_agents import NAMES

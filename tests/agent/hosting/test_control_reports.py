@@ -7,7 +7,7 @@ from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
-from picluster.services.commands.service_lines import describe_overview, describe_service_states
+from picluster.services.commands.list_services import describe_overview, describe_service_states
 from tests.agent.support.served import ServedAgent, read_line
 from tests.agent.test_service_data import BACKED_UP
 

@@ -19,7 +19,7 @@ from picluster.core.stop_owners import StopOwner
 from picluster.errors import ControlError
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import hold_work_locks
-from picluster.services.commands.service_lines import describe_service_states, service_to_json
+from picluster.services.commands.list_services import describe_service_states, service_to_json
 from picluster.services.orders.control import change_service_state, get_service_view
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from tests.agent.hosting.test_kept_orders import START, STOP, House

@@ -24,7 +24,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.errors import ControlError
-from picluster.services.commands.service_lines import print_service_states
+from picluster.services.commands.list_services import print_service_states
 
 PIS = ("pi1", "pi2", "pi3")
 PILED = dict.fromkeys("abc", "pi1")

@@ -13,7 +13,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import Health
 from picluster.core.texts.app_table import list_calm_apps
 from picluster.core.texts.services import describe_refusal
-from picluster.services.commands.service_lines import describe_service_states, service_to_json
+from picluster.services.commands.list_services import describe_service_states, service_to_json
 from tests.core.conditions import test_kinds
 from tests.core.conditions.snapshots import RUNNING, STOPPED, cluster, once
 

@@ -14,7 +14,7 @@ from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.exposition import format_metrics
 from picluster.monitoring.web.metrics import build_cluster_metrics
 from picluster.monitoring.web.status_page import render_main_element
-from picluster.services.commands.service_lines import describe_overview, print_service_states
+from picluster.services.commands.list_services import describe_overview, print_service_states
 from tests.core.conditions.snapshots import SILENT, cluster, once
 
 CRASH = Exit(3, ago_s=12, at_s=1.5, service="wiki-web", node="pi1")

@@ -10,8 +10,8 @@ import shlex
 import tarfile
 import time
 
+from picluster.services.commands.copy_files import CopyRequest
 from picluster.services.files.messages import CopyOrder
-from picluster.services.files.requests import CopyRequest
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import ALBUM, PIS, logs_after_a_failure
 from tests.machines.reports import ON_NODE

@@ -10,8 +10,7 @@ import pytest
 from picluster.core.frozen import replace
 from picluster.errors import PiclusterError
 from picluster.inventory.images.builds import Build, BuildSecret
-from picluster.services.build_source.context_limits import ContextTally
-from picluster.services.build_source.source import EntryKind, MissingSourceError, is_same_input
+from picluster.services.build_source.source import ContextTally, EntryKind, MissingSourceError, is_same_input
 from picluster.services.build_source.system import context
 from picluster.services.build_source.system.context import read_content, read_secrets, read_source
 from picluster.services.outgoing.system import file_facts

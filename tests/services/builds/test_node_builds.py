@@ -9,9 +9,9 @@ import pytest
 
 from picluster.inventory.images.builds import BuildSecret
 from picluster.services.builds.protocol import BuildError, ContextEntry, Trouble
-from picluster.services.builds.system.context_copy import hash_files, update_copy
 from picluster.services.builds.system.limits import read_free_room
 from picluster.services.builds.system.node_build import survey_workshop
+from picluster.services.builds.system.workshop import hash_files, update_copy
 from picluster.services.containers.image import read_health_check
 from tests.patience import until
 from tests.services.builds.local_node import BASE, IMAGE, NEEDS, local_node, make_base

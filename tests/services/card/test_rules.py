@@ -8,10 +8,10 @@ import pytest
 
 import picluster
 from picluster.provision.remote.failure import Failure
-from picluster.services.card.schedule import is_check_due
 from picluster.services.card.system.direct_exec import parse_exec_arguments
+from picluster.services.card.worker import is_check_due
 from picluster.services.mounted_folders.system.source import SeedSource
-from picluster.services.system.container_process import ContainerCommand, build_process
+from picluster.services.system.container_entry import ContainerCommand, build_process
 
 HOME = "HOME=/home/app"
 FIRST = {"env": ["A=1", "B=2", HOME], "cwd": "/", "user": {"uid": 5, "gid": 5}, "capabilities": {"bounding": ["CAP_CHOWN"]}}

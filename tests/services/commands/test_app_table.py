@@ -9,7 +9,7 @@ from picluster.core.model.messages import Cause
 from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceState
 from picluster.core.model.snapshot import DataView, MoveView, NodeState
 from picluster.core.texts.services import describe_reason
-from picluster.services.commands.service_lines import describe_overview, describe_service_states
+from picluster.services.commands.list_services import describe_overview, describe_service_states
 from tests.core.conditions.snapshots import RUNNING, cluster, once
 
 NAMES = ("pihole", "home-assistant", *(f"app{number}" for number in range(8)))

@@ -12,10 +12,9 @@ from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumV
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.commands.copy_files import MissingPathError, send_copy_request
+from picluster.services.commands.copy_files import CopyRequest, MissingPathError, send_copy_request
 from picluster.services.commands.edit import edit_volume_file
 from picluster.services.files.messages import CopyOrder
-from picluster.services.files.requests import CopyRequest
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.volume_files import VolumeFiles, locate_volume_file
 from tests.controller.shells import Answering, ChildShell, Heard, agents_of

@@ -20,8 +20,8 @@ from picluster.core.model.services import RunMode, ServiceOrder, ServiceReport, 
 from picluster.core.model.snapshot import DataView, ServiceNodeView, ServiceView
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
+from picluster.services.commands.list_services import describe_service_states, print_service_states
 from picluster.services.commands.logs import MergingWatcher, print_merged_logs
-from picluster.services.commands.service_lines import describe_service_states, print_service_states
 from picluster.services.commands.start_stop import report_service_result
 from picluster.services.logs.remote.reader import Query
 from tests.agent.support.workbench import Bench

@@ -8,7 +8,7 @@ from picluster.core.model.executor_messages import Guard, Hold, Restart, Task
 from picluster.core.model.services import ServiceState
 from picluster.services.daemon.daemon import Executor
 from picluster.services.rules.lifecycle import KILL_NS
-from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.queues import StartQueue
 from tests.services.daemon.board import Board, S
 
 MS = S // 1_000

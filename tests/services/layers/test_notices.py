@@ -6,7 +6,7 @@ import pytest
 
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.services import ServiceState
-from picluster.services.commands.service_lines import describe_overview
+from picluster.services.commands.list_services import describe_overview
 from tests.core.conditions.test_verdicts import cluster, once
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.provision.remote.card.containers import StoredContainer
-from picluster.services.checks.layers import check_layers
+from picluster.services.checks.storage import check_layers
 from picluster.services.evidence import NodeLayers
 from picluster.services.layers.remote.layer_usage import measure_layer
 from picluster.services.layers.update_notices import describe_left_files

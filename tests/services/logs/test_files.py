@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 
 from picluster.runtime.places import ALLOWANCES, LOGS, log_path
-from picluster.services.logs.merging import MergedLog
+from picluster.services.commands.logs import MergedLog
 from picluster.services.logs.remote.reader import PRESENT, LogFile, Query, parse_entries, read_program_lines
 from picluster.services.logs.requests import format_reader_command
 from tests.support.step_script import StepScript

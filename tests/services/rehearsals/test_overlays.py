@@ -13,7 +13,7 @@ import pytest
 
 MOUNT = """
 import pathlib, sys
-from picluster.services.rehearsals.system.overlays import mount_overlay
+from picluster.services.rehearsals.system.stand_ins import mount_overlay
 mount_overlay(sys.argv[1], pathlib.Path("copy").absolute())
 pathlib.Path("of-root").touch()
 """

@@ -9,9 +9,8 @@ from picluster.core.model.services import Rehearsal, RehearsalOutcome, RunMode, 
 from picluster.errors import CopyTooLargeError, GaveWayError, VolumeError
 from picluster.inventory.groups import ServiceGroup
 from picluster.services.rehearsals.records import SETUP_ERROR_CAUSE, MachineState, RehearsalRecord, record_setup_error
-from picluster.services.rehearsals.results import CopyResult, judge_success
+from picluster.services.rehearsals.results import CopyResult, judge_success, retry_on_setup_error
 from picluster.services.rehearsals.schedule import choose_next_rehearsal
-from picluster.services.rehearsals.setup_retries import retry_on_setup_error
 from picluster.services.rehearsals.system.of_takeover import build_failed_rehearsal
 from picluster.services.rehearsals.system.second_copy import count_allowed_restarts
 from picluster.services.rehearsals.system.snapshots import find_rehearsal_obstacle

@@ -16,8 +16,8 @@ from picluster.core.system.request_socket import LONGEST_REQUEST
 from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.metrics import build_cluster_metrics
 from picluster.notifications.rules.upkeep_alerts import judge_rehearsals
+from picluster.services.commands.list_services import describe_service_states
 from picluster.services.commands.rehearse_takeovers import run_takeover_rehearsals
-from picluster.services.commands.service_lines import describe_service_states
 from picluster.services.rehearsals.records import MachineState, redact_line
 from picluster.services.rehearsals.schedule import DAY_S, WEEK_S
 from picluster.services.rehearsals.waiting import list_takeovers, wait_for_rehearsals

@@ -1,7 +1,7 @@
 """What the executor reports about a service's last exit, in virtual time."""
 
 from picluster.core.measures import NS_PER_S as S
-from picluster.services.rules.exits import ExitHistory
+from picluster.services.rules.restarts import ExitHistory
 from tests.support.tables import cases
 
 ENDED = 100 * S

@@ -11,7 +11,7 @@ from picluster.core.model.executor_messages import Task
 from picluster.core.model.services import ServiceState
 from picluster.services.rules.effects import Start
 from picluster.services.rules.lifecycle import ServiceLifecycle
-from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.queues import StartQueue
 from picluster.services.rules.unit_view import UnitView
 
 pytestmark = pytest.mark.slow

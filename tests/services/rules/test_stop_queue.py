@@ -7,7 +7,7 @@ import pytest
 from picluster.core.model.services import ServiceState
 from picluster.services.rules.effects import Kill, Stop
 from picluster.services.rules.lifecycle import ServiceLifecycle
-from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.queues import StartQueue
 from picluster.services.rules.unit_view import UnitView
 from tests.services.rules.test_start_queue import CORES, S, app
 

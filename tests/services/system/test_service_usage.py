@@ -15,8 +15,7 @@ from picluster.core.model.services import RunMode, Service
 from picluster.core.requests import read_request
 from picluster.core.system.request_socket import LONGEST_REQUEST
 from picluster.lab.booted.control_groups import ControlGroup, find_control_group_obstacle
-from picluster.services.system.memory_watch import build_usage_requests
-from picluster.services.system.service_usage import Hierarchies, Usage, UsageMeter, find_hierarchies
+from picluster.services.system.memory_watch import Hierarchies, Usage, UsageMeter, build_usage_requests, find_hierarchies
 from tests.support.tables import cases
 
 S = 1_000_000_000

@@ -8,7 +8,7 @@ from picluster.core.model.containers import Port
 from picluster.core.model.services import RunMode, Service
 from picluster.services.health.home_pages import choose_home_page
 from picluster.services.system.health_checks import run_health_check
-from picluster.services.updates.record import Verdict
+from picluster.services.updates.record import TrialEnding
 from picluster.services.updates.system.units import visit_running_pages
 from tests.apps.moves.proof.test_visitor import serving, serving_pages
 from tests.services.updates.played_pi import Behaviour, app
@@ -57,7 +57,7 @@ def test_a_page_that_worked_must_not_turn_into_a_server_error(pi_with, before, a
 def test_visitors_get_an_error_page_for_less_long_than_a_start_may_take(pi_with, status, start_s, undone_s):
     pi = pi_with(without_check("wiki", 8001).replace("start_s = 15", f"start_s = {start_s}"))
     pi.behaviours["wiki", "new"] = answering(status)
-    assert pi.update().verdict is Verdict.UNDONE
+    assert pi.update().verdict is TrialEnding.UNDONE
     assert undone_s < pi.clock.passed_s < undone_s + 5
 
 
@@ -66,13 +66,13 @@ def test_the_page_is_followed_to_another_port(pi_with):
     pi = pi_with(without_check("wiki", 8001))
     pi.behaviours["wiki", "new"] = answering(500, ports=[81])
     result = pi.update(services=without_check("wiki", 8001, "81:81"))
-    assert (result.verdict, result.is_down, pi.serving) == (Verdict.UNDONE, False, {"wiki": "old"})
+    assert (result.verdict, result.is_down, pi.serving) == (TrialEnding.UNDONE, False, {"wiki": "old"})
 
 
 @pytest.mark.slow
 def test_a_health_check_decides_alone(pi):
     pi.behaviours["wiki", "new"] = answering(500)
-    assert pi.update().verdict is Verdict.PROVEN
+    assert pi.update().verdict is TrialEnding.PROVEN
 
 
 @pytest.mark.slow
@@ -80,7 +80,7 @@ def test_a_web_server_outside_the_update_shows_that_the_program_behind_it_is_bro
     pi = pi_with(app("wiki") + without_check("jobs", 8003))
     pi.behaviours["jobs", "old"] = Behaviour(status=lambda _age_s: 200 if pi.units["wiki"].version == "old" else 502)
     result = pi.update(with_data=False)
-    assert (result.verdict, result.is_down, pi.serving) == (Verdict.UNDONE, False, {"wiki": "old", "jobs": "old"})
+    assert (result.verdict, result.is_down, pi.serving) == (TrialEnding.UNDONE, False, {"wiki": "old", "jobs": "old"})
 
 
 def publish(*places):

@@ -11,7 +11,7 @@ from picluster.runtime.system.network.addresses import use_present_addresses
 from picluster.runtime.unit_settings import Ports, UnitSettings, format_settings_lines
 from picluster.services.containers.install import format_container_unit
 from picluster.services.rehearsals.system import update_rehearsal
-from picluster.services.updates.record import TrialResult, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.requests import GetLastUpdate, StageRollback
 from tests.podman import settings_of
 from tests.services.updates.played_pi import HOME, Behaviour, app
@@ -121,17 +121,17 @@ def test_an_undo_finds_the_earlier_version_at_the_new_address(pi_with):
     pi.behaviours["wiki", "new"] = Behaviour(crashes_s=2)
     stage_with_new_address(pi)
     result = pi.attempt()
-    assert (result.verdict, result.is_down, pi.serving) == (Verdict.UNDONE, False, {"wiki": "old"})
+    assert (result.verdict, result.is_down, pi.serving) == (TrialEnding.UNDONE, False, {"wiki": "old"})
 
 
 @pytest.mark.slow
 def test_a_rollback_does_too_and_says_so(pi_with):
     pi = pi_with(AT_ADDRESS)
     stage_with_new_address(pi)
-    assert pi.attempt().verdict is Verdict.PROVEN
+    assert pi.attempt().verdict is TrialEnding.PROVEN
     assert "new address 192.0.2.51. To go back to 192.0.2.50" in pi.send(GetLastUpdate("wiki", ("wiki",))).address_note
     pi.send(StageRollback("wiki", "back", 9, with_data=True))
-    assert (pi.attempt("back").verdict, pi.serving) == (Verdict.PROVEN, {"wiki": "old"})
+    assert (pi.attempt("back").verdict, pi.serving) == (TrialEnding.PROVEN, {"wiki": "old"})
 
 
 @pytest.mark.slow
@@ -142,8 +142,8 @@ def test_after_a_failed_rehearsal_a_container_restarts_only_to_admit_a_proxy_tha
     site = 'door_ports = ["9000"]\n[addresses.proxy]\naddress = "{}"\n[sites]\naddress = "proxy"\n'
     site += '[sites."a.home"]\nservice = "wiki"\nport = 9000\n'
     pi = pi_with(app("wiki") + site.format("192.0.2.60"))
-    monkeypatch.setattr(update_rehearsal, "rehearse_update", lambda *_arguments: TrialResult(Verdict.REFUSED))
+    monkeypatch.setattr(update_rehearsal, "rehearse_update", lambda *_arguments: TrialResult(TrialEnding.REFUSED))
     pi.stage(services=app("wiki") + site.format(proxy))
-    assert pi.attempt(rehearse=True).verdict is Verdict.REFUSED
+    assert pi.attempt(rehearse=True).verdict is TrialEnding.REFUSED
     pi.wait(2)
     assert pi.starts == starts

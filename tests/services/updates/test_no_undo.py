@@ -5,13 +5,13 @@ from math import inf
 import pytest
 
 from picluster.core.model.serialization import to_plain
-from picluster.services.updates.record import TrialResult, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.requests import StageRollback
 from tests.services.updates.played_pi import Behaviour
 from tests.services.updates.test_rollout import EVERYWHERE, ONCE, decided
 from tests.support.tables import cases
 
-KEPT = {"result": to_plain(TrialResult(Verdict.PROVEN, "it ended", ("oops",)))}
+KEPT = {"result": to_plain(TrialResult(TrialEnding.PROVEN, "it ended", ("oops",)))}
 
 
 @pytest.mark.slow
@@ -27,11 +27,11 @@ def test_the_new_version_stays_and_can_be_rolled_back_with_its_data(pi, behaviou
     pi.behaviours["wiki", "new"] = behaviour
     pi.stage()
     result = pi.attempt(keep=True)
-    assert (result.verdict, bool(result.reason)) == (Verdict.PROVEN, has_failed)
+    assert (result.verdict, bool(result.reason)) == (TrialEnding.PROVEN, has_failed)
     assert (pi.installed.digest, pi.remains, pi.data) == ("new", [], "old new")
     assert pi.clock.passed_s < most_s
     pi.send(StageRollback("wiki", "back", 9, with_data=True))
-    assert pi.attempt("back").verdict is Verdict.PROVEN
+    assert pi.attempt("back").verdict is TrialEnding.PROVEN
     assert (pi.serving, pi.data) == ({"wiki": "old"}, "old")
 
 

@@ -1,7 +1,7 @@
 """An undo says whose data it has taken back, and whose it has not."""
 
 from picluster.inventory.groups import group_of
-from picluster.services.updates.record import TrialResult, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.rollout import UpdateOutcome, describe_failure
 from tests.services.links.homes import write_home
 from tests.support.tables import cases
@@ -10,7 +10,7 @@ PUBLISHED = 'ports: ["5432:5432"]'
 JOINED = "networks: [proxy]"
 
 
-def undo(inventory, app, verdict=Verdict.UNDONE):
+def undo(inventory, app, verdict=TrialEnding.UNDONE):
     return describe_failure(
         TrialResult(verdict, "it ended"), "pi1", UpdateOutcome((app,)), group_of(inventory.services, app), inventory
     )
@@ -42,7 +42,7 @@ def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
     assert ("The data of db was not rolled back" in undo(inventory, "wiki")) is is_used
     assert ("was rolled back" in undo(inventory, "wiki")) is not is_used
     assert ("Anything that wiki wrote to db" in undo(inventory, "db")) is is_used
-    assert "wiki" not in undo(inventory, "db", Verdict.REFUSED)
+    assert "wiki" not in undo(inventory, "db", TrialEnding.REFUSED)
 
 
 def test_a_share_does_not_go_back(tmp_path):

@@ -12,7 +12,7 @@ from picluster.errors import ProvisionError
 from picluster.inventory.groups import ServiceGroup
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.updates.node_paths import PROGRAM
-from picluster.services.updates.record import TrialResult, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from tests.controller.shells import Answering, Heard, inventory_of
 
@@ -20,8 +20,8 @@ NODES = ("pi1", "pi2", "pi3")
 ONCE = Service("home", "home.service", RunMode.ONCE, "web")
 EVERYWHERE = replace(ONCE, run=RunMode.EVERYWHERE)
 PROVEN, UNDONE = (
-    {"result": to_plain(TrialResult(Verdict.PROVEN))},
-    {"result": to_plain(TrialResult(Verdict.UNDONE, "it ended", ("oops",)))},
+    {"result": to_plain(TrialResult(TrialEnding.PROVEN))},
+    {"result": to_plain(TrialResult(TrialEnding.UNDONE, "it ended", ("oops",)))},
 )
 
 
@@ -86,7 +86,7 @@ def test_without_a_verdict_no_other_node_is_told_anything():
 )
 def test_back_as_it_was_is_said_only_if_all_is_back(result, outside, told):
     failure = decided(
-        ONCE, {"pi2": {"result": to_plain(TrialResult(Verdict.UNDONE, "it ended", **result))}}, [], outside
+        ONCE, {"pi2": {"result": to_plain(TrialResult(TrialEnding.UNDONE, "it ended", **result))}}, [], outside
     ).failure
     assert told in failure
     assert ("was rolled back" in failure) is ("was rolled back" in told)
@@ -94,7 +94,7 @@ def test_back_as_it_was_is_said_only_if_all_is_back(result, outside, told):
 
 @pytest.mark.parametrize(("agrees", "last"), [(True, "finish new"), (False, "finish old")])
 def test_the_owner_decides_about_data_that_has_no_way_back(agrees, last):
-    calls, unsaved = [], {"result": to_plain(TrialResult(Verdict.UNSAVED, "no [backup]", unsaved=("/srv/films",)))}
+    calls, unsaved = [], {"result": to_plain(TrialResult(TrialEnding.UNSAVED, "no [backup]", unsaved=("/srv/films",)))}
     ending = decided(ONCE, {"pi2": unsaved}, calls, agrees=agrees)
     assert ("pi2 try rehearse unsaved first" in calls, calls[-1].endswith(last)) == (agrees, True)
     assert ("/srv/films on pi2 is too large to copy" in ending.failure) is not agrees
@@ -103,25 +103,29 @@ def test_the_owner_decides_about_data_that_has_no_way_back(agrees, last):
 
 def test_a_rollback_with_data_that_no_node_has_tried_changes_nothing():
     calls = []
-    ending = decided(ONCE, {"pi2": {"result": to_plain(TrialResult(Verdict.IDLE))}}, calls, follows=True)
+    ending = decided(ONCE, {"pi2": {"result": to_plain(TrialResult(TrialEnding.IDLE))}}, calls, follows=True)
     assert (sorted(calls[1:]), ending.updated) == ([f"{node} finish old" for node in NODES], [])
     assert "is unchanged" in ending.failure
 
 
 # What the other nodes are told, whether the new version is to blame, and how the failure begins.
 VERDICTS = {
-    Verdict.PROVEN: ("new", False, ""),
-    Verdict.IDLE: ("new", False, ""),
-    Verdict.REFUSED: ("old", True, "home is unchanged because the new version failed in its rehearsal on pi2"),
-    Verdict.UNDONE: ("old", True, "home was rolled back on pi2 because the new version failed"),
-    Verdict.UNSAVED: ("old", False, "home is unchanged because /srv/films on pi2 is too large to copy and has no backup"),
+    TrialEnding.PROVEN: ("new", False, ""),
+    TrialEnding.IDLE: ("new", False, ""),
+    TrialEnding.REFUSED: ("old", True, "home is unchanged because the new version failed in its rehearsal on pi2"),
+    TrialEnding.UNDONE: ("old", True, "home was rolled back on pi2 because the new version failed"),
+    TrialEnding.UNSAVED: (
+        "old",
+        False,
+        "home is unchanged because /srv/films on pi2 is too large to copy and has no backup",
+    ),
 }
 
 
-@pytest.mark.parametrize("verdict", Verdict)
+@pytest.mark.parametrize("verdict", TrialEnding)
 def test_what_follows_from_each_verdict(verdict):
     side, is_undone, failure = VERDICTS[verdict]
-    calls, result = [], TrialResult(verdict, "why", unsaved=("/srv/films",) if verdict is Verdict.UNSAVED else ())
+    calls, result = [], TrialResult(verdict, "why", unsaved=("/srv/films",) if verdict is TrialEnding.UNSAVED else ())
     ending = decided(ONCE, {"pi2": {"result": to_plain(result)}}, calls, agrees=False)
     assert {f"pi1 finish {side}", f"pi3 finish {side}"} <= set(calls)
     assert (ending.is_undone, ending.failure.partition(": why")[0]) == (is_undone, failure)

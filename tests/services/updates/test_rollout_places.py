@@ -10,7 +10,7 @@ from picluster.core.model.services import RunMode, Service
 from picluster.errors import ProvisionError
 from picluster.inventory.groups import ServiceGroup
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.updates.record import TrialResult, UpdateRecord, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult, UpdateRecord
 from picluster.services.updates.requests import StageUpdate
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from tests.controller.shells import Answering, Heard, inventory_of
@@ -85,7 +85,9 @@ def test_the_steps_of_an_update(snapshots, options, steps):
                 agents.steps.append(f"try {node.name}")
             runs = node.name in agents.fetch_snapshot(node).services[0].runs_on
             return 0, [
-                json.dumps({"result": to_plain(TrialResult(Verdict.PROVEN if runs else Verdict.IDLE, notes=("noted",)))})
+                json.dumps(
+                    {"result": to_plain(TrialResult(TrialEnding.PROVEN if runs else TrialEnding.IDLE, notes=("noted",)))}
+                )
             ]
 
         return Answering([{"kind": "done"}], program=program)
@@ -112,7 +114,7 @@ def test_an_update_of_the_successor_alone(snapshot, on_holder, failure, is_tried
 
     def program(line, _root):
         finished.extend(line.split()[-3:-2] if " finish " in line else ())
-        return 0, [json.dumps({"result": to_plain(TrialResult(Verdict.IDLE))})]
+        return 0, [json.dumps({"result": to_plain(TrialResult(TrialEnding.IDLE))})]
 
     group = ServiceGroup("wiki", (Service("wiki", "wiki.service", RunMode.ONCE, "web"),))
     with NodePool(lambda _node: Answering(program=program), Heard().prompts()) as pool:
@@ -153,7 +155,9 @@ def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
             assert [step["value"] for step in upload["steps"]] == [offers[node.name].serialize()]
             requests[node.name].append(" ".join(word for word in line.split()[3:-1] if word != "id=first"))
             return 0, [
-                json.dumps({"error": "full"} if node.name == failing else {"result": to_plain(TrialResult(Verdict.PROVEN))})
+                json.dumps(
+                    {"error": "full"} if node.name == failing else {"result": to_plain(TrialResult(TrialEnding.PROVEN))}
+                )
             ]
 
         shell = Answering([{"kind": "done"}], program=program)

@@ -18,10 +18,8 @@ from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.steps import Blob
 from picluster.services.commands import rollback
-from picluster.services.updates.last_update import LastUpdate
-from picluster.services.updates.notices import describe_effects
-from picluster.services.updates.planner import UpdatePlanner
-from picluster.services.updates.record import Verdict
+from picluster.services.updates.planner import UpdatePlanner, describe_effects
+from picluster.services.updates.record import LastUpdate, TrialEnding
 from picluster.services.updates.requests import GetLastUpdate, StageRollback
 from picluster.services.updates.update import UpdateContext
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
@@ -123,12 +121,12 @@ def list_started(pi):
 
 @pytest.mark.parametrize(("with_data", "restarted"), [(True, ["db", "jobs", "wiki"]), (False, ["jobs", "wiki"])])
 def test_the_database_restarts_only_for_other_data(shop, with_data, restarted):
-    assert shop.update(**RUNNING).verdict is Verdict.PROVEN
+    assert shop.update(**RUNNING).verdict is TrialEnding.PROVEN
     assert (list_started(shop), shop.kept_data) == (["jobs", "wiki"], ["old"])
     assert shop.send(GetLastUpdate("wiki", ("wiki",))).running == RUNNING["running"]
     shop.starts.clear()
     shop.send(StageRollback("wiki", "back", 9, with_data))
-    assert (shop.attempt("back").verdict, list_started(shop)) == (Verdict.PROVEN, restarted)
+    assert (shop.attempt("back").verdict, list_started(shop)) == (TrialEnding.PROVEN, restarted)
     assert shop.data == ("old" if with_data else "old new old")
 
 
@@ -143,7 +141,7 @@ def test_the_database_restarts_only_for_other_data(shop, with_data, restarted):
 def test_an_undo_stops_the_database_and_restores_its_data(shop, mishap):
     mishap(shop)
     with suppress(ProvisionError):
-        assert shop.update(**RUNNING).verdict is Verdict.UNDONE
+        assert shop.update(**RUNNING).verdict is TrialEnding.UNDONE
     shop.wait(5)
     assert [start for start in shop.starts if start[0] == "db"] == [("db", "old", "old")]
     assert (shop.data, set(shop.serving.values()), len(shop.serving)) == ("old", {"old"}, 3)
@@ -151,7 +149,7 @@ def test_an_undo_stops_the_database_and_restores_its_data(shop, mishap):
 
 def test_a_database_that_is_down_is_started(shop):
     shop.units["db"].state = "failed failed"
-    assert (shop.update(**RUNNING).verdict, list_started(shop)) == (Verdict.PROVEN, ["db", "jobs", "wiki"])
+    assert (shop.update(**RUNNING).verdict, list_started(shop)) == (TrialEnding.PROVEN, ["db", "jobs", "wiki"])
 
 
 # ── the choices of a rollback ───────────────────────────────────────────────────────────────────────────────────────────

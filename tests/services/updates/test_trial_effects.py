@@ -21,12 +21,12 @@ from picluster.provision.remote.places import INVENTORY
 from picluster.services.rehearsals.system import update_rehearsal
 from picluster.services.updates.items import FileItem, ImageItem
 from picluster.services.updates.node_paths import FAILED, RUN, SKIPPED, run_path
-from picluster.services.updates.port_choice import choose_port_check
-from picluster.services.updates.record import Conclusion, Phase, TrialResult, UpdateVolume, Verdict
+from picluster.services.updates.record import Conclusion, Phase, TrialEnding, TrialResult, UpdateVolume
 from picluster.services.updates.requests import FinishUpdate, GetLastUpdate, IsAtWork, SetContainers, StageRollback
 from picluster.services.updates.system import data, updater
 from picluster.services.updates.system.agent_calls import has_executor_taken_up
 from picluster.services.updates.system.files import UpdateFiles
+from picluster.services.updates.trial import choose_port_check
 from tests.services.updates.played_pi import HOME, WIKI, Behaviour, app
 from tests.support.tables import cases
 
@@ -49,13 +49,13 @@ def leave_free(monkeypatch, free_bytes):
 def test_a_version_that_works_stays_after_one_restart_and_its_watch(pi):
     seeds = note_path(seed_note_name("wiki"))
     pi.after(2, lambda: pi.put(seeds, "a seed was kept"))
-    assert pi.update() == TrialResult(Verdict.PROVEN, notes=("a seed was kept",))
+    assert pi.update() == TrialResult(TrialEnding.PROVEN, notes=("a seed was kept",))
     assert 16 <= pi.clock.passed_s < 17
     assert (pi.starts, pi.kept_data, pi.events) == ([("wiki", "new", "old")], ["old"], ["updated"])
     assert len(pi.progress) == 2, "the owner hears of the start and of the first answer"
     assert_settled(pi, "new", "old new")
 
-    assert pi.update("newer") == TrialResult(Verdict.PROVEN)
+    assert pi.update("newer") == TrialResult(TrialEnding.PROVEN)
     assert (pi.kept_data, len(pi.progress)) == (["old new"], 2)
     private = (
         pi.copies / "wiki",  # others may list its names, but not enter it
@@ -79,7 +79,7 @@ def test_a_version_that_fails_is_undone_with_its_data(pi, behaviour, has_agent, 
     pi.after(0.1, lambda: setattr(pi, "has_agent", has_agent))
     pi.journal.append((pi.clock.time() - 5, "wiki.service", "from before the trial"))
     result = pi.update()
-    assert (result.verdict, result.is_down, len(result.notes)) == (Verdict.UNDONE, False, 1)
+    assert (result.verdict, result.is_down, len(result.notes)) == (TrialEnding.UNDONE, False, 1)
     assert result.lines == (("no such table",) if behaviour.logs else ())
     assert any(result.reason in line for line in pi.progress)
     assert back_s < pi.clock.passed_s < back_s + 4
@@ -105,15 +105,15 @@ def test_the_address_is_free_to_leave_if_the_earlier_version_fails_too(pi):
     pi.behaviours["wiki", "new"] = CRASHES
     pi.behaviours["wiki", "old"] = Behaviour(works=lambda: not pi.starts)
     result = pi.update()
-    assert (result.verdict, result.is_down, pi.starts, pi.has_address) == (Verdict.UNDONE, True, NEW_THEN_OLD, False)
+    assert (result.verdict, result.is_down, pi.starts, pi.has_address) == (TrialEnding.UNDONE, True, NEW_THEN_OLD, False)
 
 
 def test_the_earlier_version_is_judged_by_its_own_check(pi):
     result = pi.update(services=WIKI.replace("8001", "9"), with_data=False)
-    assert (result.verdict, result.is_down, pi.serving) == (Verdict.UNDONE, False, {"wiki": "old"})
+    assert (result.verdict, result.is_down, pi.serving) == (TrialEnding.UNDONE, False, {"wiki": "old"})
 
 
-@cases("answered_before, verdict", {"it was open": (True, Verdict.UNDONE), "it never was": (False, Verdict.PROVEN)})
+@cases("answered_before, verdict", {"it was open": (True, TrialEnding.UNDONE), "it never was": (False, TrialEnding.PROVEN)})
 def test_a_service_without_a_check_is_judged_by_its_port(pi_with, answered_before, verdict):
     pi = pi_with(app("wiki").replace("check = { tcp = 8001 }", 'ports = ["8001"]'))
     pi.behaviours["wiki", "old"] = Behaviour(works=lambda: answered_before)
@@ -129,18 +129,18 @@ def with_ports(section, ports):
 @cases(
     "before, open_before, after, open_after, verdict, is_checked",
     {
-        "both numbers change by mistake": (["80:80"], [80], ["81:81"], [], Verdict.UNDONE, True),
-        "both numbers change with the program": (["80:80"], [80], ["81:81"], [81], Verdict.PROVEN, True),
-        "another published port, and a broken image": (["80:80"], [80], ["81:80"], [], Verdict.UNDONE, True),
-        "another published port": (["80:80"], [80], ["81:80"], [81], Verdict.PROVEN, True),
-        "the image has moved its port": (["80:80"], [80], ["80:80"], [], Verdict.UNDONE, True),
-        "a new first entry": (["80:80"], [80], ["81:81", "80:80"], [80], Verdict.UNDONE, True),
-        "a first port": ([], [], ["81:81"], [], Verdict.UNDONE, True),
-        "a failed repair of a silent port": (["80:80"], [], ["80:81"], [], Verdict.UNDONE, True),
-        "a silent port gets another number": (["80:80"], [], ["81:80"], [], Verdict.PROVEN, False),
-        "the second port works on": (["80:80", "81:81"], [81], ["80:80", "82:81"], [82], Verdict.PROVEN, True),
-        "the second port breaks": (["80:80", "81:81"], [81], ["80:80", "81:81"], [], Verdict.UNDONE, True),
-        "the last port is removed": (["80:80"], [80], [], [], Verdict.PROVEN, True),
+        "both numbers change by mistake": (["80:80"], [80], ["81:81"], [], TrialEnding.UNDONE, True),
+        "both numbers change with the program": (["80:80"], [80], ["81:81"], [81], TrialEnding.PROVEN, True),
+        "another published port, and a broken image": (["80:80"], [80], ["81:80"], [], TrialEnding.UNDONE, True),
+        "another published port": (["80:80"], [80], ["81:80"], [81], TrialEnding.PROVEN, True),
+        "the image has moved its port": (["80:80"], [80], ["80:80"], [], TrialEnding.UNDONE, True),
+        "a new first entry": (["80:80"], [80], ["81:81", "80:80"], [80], TrialEnding.UNDONE, True),
+        "a first port": ([], [], ["81:81"], [], TrialEnding.UNDONE, True),
+        "a failed repair of a silent port": (["80:80"], [], ["80:81"], [], TrialEnding.UNDONE, True),
+        "a silent port gets another number": (["80:80"], [], ["81:80"], [], TrialEnding.PROVEN, False),
+        "the second port works on": (["80:80", "81:81"], [81], ["80:80", "82:81"], [82], TrialEnding.PROVEN, True),
+        "the second port breaks": (["80:80", "81:81"], [81], ["80:80", "81:81"], [], TrialEnding.UNDONE, True),
+        "the last port is removed": (["80:80"], [80], [], [], TrialEnding.PROVEN, True),
     },
 )
 def test_each_version_is_asked_at_its_own_port(pi_with, before, open_before, after, open_after, verdict, is_checked):
@@ -164,7 +164,7 @@ def test_a_wrong_port_is_refused_again_although_the_inventory_has_kept_it(pi_wit
     pi = pi_with(with_ports(section, ["8001"]))
     wrong = with_ports(section, ["8100"])
     for _ in range(3):
-        assert pi.update(services=wrong, with_data=False).verdict is Verdict.UNDONE
+        assert pi.update(services=wrong, with_data=False).verdict is TrialEnding.UNDONE
         pi.put(INVENTORY, HOME + wrong)
 
 
@@ -189,7 +189,7 @@ def test_a_program_that_listens_and_fails_its_check_gets_no_more_time_for_its_lo
     services = app("wiki") + 'ports = ["8001"]\n'
     pi = pi_with(services)
     pi.behaviours["wiki", "new"] = Behaviour(logs=lambda age_s: f"request {'x' * int(age_s)}")
-    assert pi.update(services=services.replace("tcp = 8001", "tcp = 9"), with_data=False).verdict is Verdict.UNDONE
+    assert pi.update(services=services.replace("tcp = 8001", "tcp = 9"), with_data=False).verdict is TrialEnding.UNDONE
     assert pi.clock.passed_s < 20
 
 
@@ -203,7 +203,7 @@ def test_a_journal_that_cannot_be_read_does_not_prevent_the_undo(pi):
 def test_a_restart_that_never_comes_ends_the_trial(pi):
     pi.behaviours["wiki", "old"] = Behaviour(stops_in_s=inf)
     pi.after(118, pi.behaviours.clear)  # the trial allows a minute more than stop_s, start_s and watch_s
-    assert pi.update().verdict is Verdict.UNDONE
+    assert pi.update().verdict is TrialEnding.UNDONE
     assert pi.starts == [("wiki", "old", "old")]
     assert_settled(pi, "old", "old")
 
@@ -221,7 +221,7 @@ def test_a_unit_is_at_work_while_it_logs_something_new_or_writes(pi):
 @pytest.mark.parametrize("can_reload", [True, False])
 def test_a_reload_spares_the_restart_and_the_copy(pi, can_reload):
     pi.can_reload = can_reload
-    assert pi.update(reloads=True).verdict is Verdict.PROVEN
+    assert pi.update(reloads=True).verdict is TrialEnding.PROVEN
     assert (bool(pi.starts), bool(pi.kept_data), pi.clock.passed_s >= 4) == (not can_reload,) * 3
     assert_settled(pi, "new", "old" if can_reload else "old new")
 
@@ -230,7 +230,7 @@ def test_a_reload_spares_the_restart_and_the_copy(pi, can_reload):
 def test_new_settings_are_staged_tried_and_undone_in_one_request(pi, with_data):
     pi.behaviours["wiki", "new"] = CRASHES
     pi.hand_over(with_data=with_data)
-    assert pi.attempt(stage=True).verdict is Verdict.UNDONE
+    assert pi.attempt(stage=True).verdict is TrialEnding.UNDONE
     assert_settled(pi, "old", "old" if with_data else "old new old")
 
 
@@ -302,7 +302,7 @@ def test_requests_out_of_turn_change_nothing(pi):
 @pytest.mark.parametrize("conclusion", [Conclusion.NEW, Conclusion.FOLLOW])
 def test_a_pi_without_the_address_starts_the_new_version_only_after_the_verdict(pi, conclusion):
     pi.lose_address()
-    assert pi.update().verdict is Verdict.IDLE
+    assert pi.update().verdict is TrialEnding.IDLE
     pi.regain_address()
     assert pi.serving == {"wiki": "old"}
     assert pi.send(FinishUpdate("wiki", "new", conclusion)) is True
@@ -318,7 +318,7 @@ def test_a_successor_follows_when_the_data_has_arrived(pi, monkeypatch, arrives_
     assert (pi.installed.digest, pi.clock.passed_s) == (version, pytest.approx(waited_s, abs=0.3))
 
 
-@pytest.mark.parametrize("verdict", [Verdict.REFUSED, Verdict.PROVEN, None])
+@pytest.mark.parametrize("verdict", [TrialEnding.REFUSED, TrialEnding.PROVEN, None])
 def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, verdict):
     def rehearse(_update, _report, _pages):
         if verdict is None:
@@ -328,9 +328,9 @@ def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, ve
     monkeypatch.setattr(update_rehearsal, "rehearse_update", rehearse)
     pi.stage(with_data=False)
     result = pi.attempt(rehearse=True)
-    assert (result.verdict, len(result.notes)) == (verdict or Verdict.PROVEN, 1)
-    assert len(pi.progress) == (1 if verdict is Verdict.REFUSED else 3)
-    if verdict is Verdict.REFUSED:
+    assert (result.verdict, len(result.notes)) == (verdict or TrialEnding.PROVEN, 1)
+    assert len(pi.progress) == (1 if verdict is TrialEnding.REFUSED else 3)
+    if verdict is TrialEnding.REFUSED:
         assert (pi.starts, pi.events) == ([], ["undone"])
         assert_settled(pi, "old", "old")
     else:
@@ -346,9 +346,9 @@ def test_data_without_room_for_a_copy_needs_a_backup_or_consent(pi_with, tmp_pat
     result = pi.update()
     assert str(pi.folder) in pi.progress[0]
     if not has_backup:
-        assert (result.verdict, result.unsaved, pi.starts) == (Verdict.UNSAVED, (str(pi.folder),), [])
+        assert (result.verdict, result.unsaved, pi.starts) == (TrialEnding.UNSAVED, (str(pi.folder),), [])
         result = pi.attempt(unsaved=True)
-    assert (result.verdict, pi.kept_data, pi.backups) == (Verdict.PROVEN, [], {"wiki": "old"} if has_backup else {})
+    assert (result.verdict, pi.kept_data, pi.backups) == (TrialEnding.PROVEN, [], {"wiki": "old"} if has_backup else {})
     assert result.unsaved == pi.send(LAST_UPDATE).unsaved == (str(pi.folder),)
 
 
@@ -390,7 +390,7 @@ def test_a_rollback_brings_back_the_image_the_files_and_if_asked_the_data(pi, wi
     if with_data:
         pi.units["wiki"].state = "failed failed"
     pi.send(StageRollback("wiki", "back", 9, with_data))
-    assert pi.attempt("back").verdict is Verdict.PROVEN
+    assert pi.attempt("back").verdict is TrialEnding.PROVEN
     assert ((images / "wiki").readlink().name, pi.installed.number, pi.kept_data) == ("first", 9, ["old new"])
     assert_settled(pi, "old", "old" if with_data else "old new old")
 
@@ -472,7 +472,7 @@ def test_a_container_is_not_restarted_before_the_executor_knows_its_new_dependen
     unit = FileItem("/etc/systemd/system/container-db.service", b"[Service]")
     pi.stage(names=("db", "wiki"), services=app("db", "wiki") + 'after = ["db"]\n', app="shop", more=[unit], with_data=False)
     pi.executor_follows_in_s = late_s
-    assert pi.attempt().verdict is Verdict.PROVEN
+    assert pi.attempt().verdict is TrialEnding.PROVEN
     assert [name for name, *_ in pi.starts] == ["db", "wiki"]
 
 
@@ -500,7 +500,7 @@ def mirrored(pi_with, monkeypatch):
 def test_a_mirror_tells_the_other_pi_which_version_has_written_it(mirrored):
     pi = mirrored
     pi.behaviours["wiki", "broken"] = CRASHES
-    assert pi.update("broken", volumes=(pi.volume,)).verdict is Verdict.UNDONE
+    assert pi.update("broken", volumes=(pi.volume,)).verdict is TrialEnding.UNDONE
     assert (pi.data, pi.marks[pi.folder]) == ("old", "")
     pi.update(volumes=(pi.volume,))
     assert (pi.data, pi.marks[pi.folder]) == ("old new", pi.installed.mark)
@@ -542,13 +542,13 @@ def test_only_a_container_that_waits_for_its_database_may_start_twice(pi_with, n
     pi.behaviours["db", "new"] = Behaviour(answers_s=5)
     pi.after(2, lambda: pi.restart("wiki"))
     result = pi.update(names=("db", "wiki"), with_data=False)
-    assert result.verdict is (Verdict.PROVEN if needs_database else Verdict.UNDONE)
+    assert result.verdict is (TrialEnding.PROVEN if needs_database else TrialEnding.UNDONE)
 
 
 def test_a_start_with_new_settings_does_not_wait_for_the_preparation(pi, monkeypatch):
     monkeypatch.setattr(updater.Updater, "prepare", lambda *_: pi.wait(5) or True)
     pi.hand_over(with_data=False)
-    assert pi.attempt(stage=True).verdict is Verdict.PROVEN
+    assert pi.attempt(stage=True).verdict is TrialEnding.PROVEN
     assert pi.clock.passed_s < 17
 
 

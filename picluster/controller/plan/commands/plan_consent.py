@@ -10,7 +10,7 @@ from picluster.controller.plan.older_images import list_older_images_on_data
 from picluster.controller.plan.up import Survey
 from picluster.core.console.dialogue import confirm
 from picluster.provision.commands.ssh_session import Session
-from picluster.services.updates.commands.consent import confirm_irreversible
+from picluster.services.commands.update_consent import confirm_irreversible
 
 
 def confirm_plan(session: Session, settings: UpSettings, survey: Survey) -> bool:

@@ -2,10 +2,13 @@
 
 Only the container keeps that mounted, so a killed one holds no volume open. Disposable directories lead past it into
 Podman's overlay, which ends with the container. No others do: images expect their files to be kept or reset as a whole.
+
+A trial mount shows whether the layer is why Podman could not create a container. That stays down either way.
 """
 
 from __future__ import annotations
 
+import errno
 import glob
 import os
 import stat
@@ -15,9 +18,10 @@ from picluster.core.system.network.namespaces import MS_NODEV
 from picluster.runtime.layer_places import DISPOSABLE
 from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import CURRENT
-from picluster.runtime.system.layers.selection import PIN
+from picluster.runtime.system.layers.notices import NOT_KEPT, SUSPECTED, note_fault
+from picluster.runtime.system.layers.selection import PIN, begin_layer
 from picluster.runtime.system.mounts.databases import RENEWED
-from picluster.runtime.system.mounts.folders import Folder, find_folder
+from picluster.runtime.system.mounts.folders import Folder, find_folder, remove_tree
 from picluster.runtime.system.mounts.kernel import bind, mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import read_text
@@ -84,3 +88,29 @@ def _lead_past_layer(image_root: str, root: str, path: str) -> None:
             if point := _find_below(root, path):
                 with point:
                     bind(temporary.path, point.path)
+
+
+def note_mount_fault(name: str) -> None:
+    """The layer is blamed only if an empty one can be mounted. Otherwise the storage may be failing."""
+    pins = Pins(name)
+    if os.path.ismount(pins / MERGED) or not try_mount(pins, f"{pins / PIN}/{CURRENT}"):
+        return
+    empty = begin_layer(pins / PIN, "none")
+    code = try_mount(pins, empty)
+    remove_tree(empty)
+    if not code:
+        note_fault(name, SUSPECTED, "cannot be mounted")
+    elif code == errno.EINVAL:
+        note_fault(name, NOT_KEPT, "cannot hold an overlay")
+
+
+def try_mount(pins: Pins, layer: str) -> int:
+    """Return the number of the error with which the layer cannot be mounted, or 0."""
+    with pins.add_temporary("lower") as lower, pins.add_temporary("probe") as point:
+        try:
+            with chdir(layer):
+                os.makedirs("work", exist_ok=True)
+                mount_overlay(point, f"lowerdir={lower},{OPTIONS}")
+        except OSError as error:
+            return error.errno or errno.EIO
+    return 0

@@ -13,7 +13,7 @@ from picluster.core.portable.atomic import write_atomically
 from picluster.runtime.layer_places import FRESH_REQUESTS, LAST_NODE
 from picluster.runtime.places import FAILED_STARTS
 from picluster.runtime.rules.layer_choice import CURRENT, is_layer_skipped
-from picluster.runtime.system.layers.store import set_aside
+from picluster.runtime.system.layers.selection import set_aside
 from picluster.runtime.system.mounts.folders import remove_tree
 from picluster.runtime.system.notes import read_text, say
 from picluster.runtime.system.programs import report_failure

@@ -17,8 +17,7 @@ from typing import NamedTuple
 
 from picluster.core.portable.atomic import open_replacement, write_atomically
 from picluster.runtime.places import INSIDE
-from picluster.runtime.rules.seed_archive import STORES
-from picluster.runtime.rules.seed_listing import DIGEST, FOLDER, LINK, Entry, Listing, parse_listing
+from picluster.runtime.rules.seed_listing import DIGEST, FOLDER, LINK, STORES, Entry, Listing, parse_listing
 from picluster.runtime.system.mounts.folders import open_folder
 
 LISTING = "listing-"

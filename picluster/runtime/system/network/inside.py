@@ -12,8 +12,13 @@ from picluster.core.portable.processes import run
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.runtime.places import LINKS_STATE
-from picluster.runtime.rules.container_firewall import SENDER_TABLE, format_peer_rules, format_sender_rules
-from picluster.runtime.rules.name_server import build_name_server_options, list_reachable_resolvers
+from picluster.runtime.rules.container_firewall import (
+    SENDER_TABLE,
+    build_name_server_options,
+    format_peer_rules,
+    format_sender_rules,
+    list_reachable_resolvers,
+)
 from picluster.runtime.rules.ports import ALL_UDP_PORTS
 from picluster.runtime.system.network.node import allow_hairpins, forget_udp_flows
 from picluster.runtime.system.notes import read_text, remove_file

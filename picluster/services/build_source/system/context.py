@@ -19,10 +19,17 @@ from picluster.core.system.user_cache import locate_cache
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import AppSource
 from picluster.inventory.images.builds import Build
-from picluster.services.build_source.context_limits import LARGEST_RECIPE_BYTES, ContextTally
 from picluster.services.build_source.dockerfile import Dockerfile, parse_dockerfile
 from picluster.services.build_source.ignore_rules import WILDCARD, IgnoreRules, PathPattern, parse_ignore_file
-from picluster.services.build_source.source import Entry, EntryKind, MissingSourceError, Source, compute_digest
+from picluster.services.build_source.source import (
+    LARGEST_RECIPE_BYTES,
+    ContextTally,
+    Entry,
+    EntryKind,
+    MissingSourceError,
+    Source,
+    compute_digest,
+)
 from picluster.services.outgoing.folder_filter import FolderFilter, find_private_files
 from picluster.services.outgoing.private_files import Kind
 from picluster.services.outgoing.system.file_facts import FileFacts

@@ -19,9 +19,8 @@ from typing import Any
 
 from picluster.provision.remote.steps.images import VERSION
 from picluster.services.builds.protocol import EMPTY_CONTEXT, BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
-from picluster.services.builds.system.context_copy import hash_files, update_copy
 from picluster.services.builds.system.limits import list_inherited_limits, read_free_memory, read_free_room
-from picluster.services.builds.system.workshop import Workshop
+from picluster.services.builds.system.workshop import Workshop, hash_files, update_copy
 from picluster.services.card.system.stored_layers import name_image_file, read_layer_archive
 
 PIECE_BYTES = 1 << 15

@@ -13,8 +13,7 @@ from picluster.core.console.parser import parse_options
 from picluster.core.portable.processes import replace_process
 from picluster.provision.remote.failure import Failure
 from picluster.runtime.system.running_containers import NOT_STARTED
-from picluster.services.system.container_entry import ContainerEntry, enter_container
-from picluster.services.system.container_process import ContainerCommand
+from picluster.services.system.container_entry import ContainerCommand, ContainerEntry, enter_container
 
 NOT_EXECUTABLE = 126
 NOT_FOUND = 127

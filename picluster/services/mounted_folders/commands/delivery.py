@@ -45,8 +45,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Plan, Refusal, TargetKind
 from picluster.provision.steps import LoadImage
 from picluster.provision.versions import stamp_name
-from picluster.runtime.rules.seed_archive import SeedArchive, parse_seed_archive
-from picluster.runtime.rules.seed_listing import Listing
+from picluster.runtime.rules.seed_listing import Listing, SeedArchive, parse_seed_archive
 from picluster.runtime.rules.seed_merge import MOST_DELETED_BYTES, describe_hidden_files, name_files
 from picluster.services.commands.data_swap import bring_address_to_volume, open_volume
 from picluster.services.containers.install import find_installed_image_id

@@ -1,4 +1,4 @@
-"""Reads a mounted folder from this computer's disk. `picluster.runtime.rules.seed_archive` describes its archive."""
+"""Reads a mounted folder from this computer's disk. `picluster.runtime.rules.seed_listing` describes its archive."""
 
 from __future__ import annotations
 
@@ -17,8 +17,16 @@ from pathlib import Path
 from picluster.core.measures import MEGABYTE
 from picluster.core.portable.node_files import is_executable
 from picluster.errors import PiclusterError
-from picluster.runtime.rules.seed_archive import TOP, format_headers
-from picluster.runtime.rules.seed_listing import FOLDER, HEAD_BYTES, LINK, Entry, Listing, is_database_file
+from picluster.runtime.rules.seed_listing import (
+    FOLDER,
+    HEAD_BYTES,
+    LINK,
+    TOP,
+    Entry,
+    Listing,
+    format_headers,
+    is_database_file,
+)
 from picluster.services.mounted_folders.layout import SeedLayout
 from picluster.services.mounted_folders.local_folders import (
     MOST_BYTES,

@@ -31,9 +31,8 @@ from picluster.inventory.groups import ServiceGroup, group_of
 from picluster.services.health.known_checks import find_port_check
 from picluster.services.rehearsals.copy_settings import list_rehearsal_gaps
 from picluster.services.rehearsals.records import REQUEST, RehearsalRecord, record_rehearsal, record_setup_error, redact_line
-from picluster.services.rehearsals.results import CopyResult, judge_failure, judge_success
+from picluster.services.rehearsals.results import CopyResult, judge_failure, judge_success, retry_on_setup_error
 from picluster.services.rehearsals.schedule import find_app_holder, group_rehearsed_services
-from picluster.services.rehearsals.setup_retries import retry_on_setup_error
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
 from picluster.services.rehearsals.system.node_checks import (
     UnmetNeed,

@@ -42,7 +42,6 @@ from picluster.services.rehearsals.system.copy_networks import NODE, create_copy
 from picluster.services.rehearsals.system.installed_settings import prepare_values_file
 from picluster.services.rehearsals.system.node_checks import is_share_alive
 from picluster.services.rehearsals.system.node_ports import bind_port, list_listeners
-from picluster.services.rehearsals.system.overlays import mount_overlay
 from picluster.services.rehearsals.system.rehearsal_slot import (
     SCRATCH,
     UNITS,
@@ -50,7 +49,7 @@ from picluster.services.rehearsals.system.rehearsal_slot import (
     has_hit_memory_limit,
     read_free_memory,
 )
-from picluster.services.rehearsals.system.stand_ins import StandIns
+from picluster.services.rehearsals.system.stand_ins import StandIns, mount_overlay
 from picluster.services.rules.crash_loops import MOST_CRASHES
 from picluster.services.system.answer_marks import mark_answered
 from picluster.services.system.health_checks import run_health_check

@@ -20,14 +20,13 @@ from picluster.inventory.stored import load_installed
 from picluster.services.health.home_pages import WorkingPage
 from picluster.services.logs.program_log import LINES
 from picluster.services.rehearsals.copy_settings import find_new_need
-from picluster.services.rehearsals.results import CopyResult
-from picluster.services.rehearsals.setup_retries import retry_on_setup_error
+from picluster.services.rehearsals.results import CopyResult, retry_on_setup_error
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
 from picluster.services.rehearsals.system.rehearsal_slot import reserve_rehearsal_slot
 from picluster.services.rehearsals.system.second_copy import SecondCopy, describe_memory_shortage
 from picluster.services.rehearsals.system.snapshots import create_temporary_snapshots, find_rehearsal_obstacle
 from picluster.services.updates.items import Item
-from picluster.services.updates.record import TrialResult, UpdateRecord, Verdict
+from picluster.services.updates.record import TrialEnding, TrialResult, UpdateRecord
 from picluster.volumes.space.system.image import measure_space
 from picluster.volumes.system.btrfs import PLACE
 
@@ -70,10 +69,10 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None], working_pag
             return SecondCopy(slot, inventory, judged, place, items).start_once(WATCH_S, say, pages)
 
     if obstacle := _find_update_obstacle(group):
-        return TrialResult(Verdict.IDLE, notes=(f"{skip_note}, since {obstacle}",))
+        return TrialResult(TrialEnding.IDLE, notes=(f"{skip_note}, since {obstacle}",))
     ending = run_copies(group.services, update.new, working_pages)
     if not ending.reason:
-        return TrialResult(Verdict.PROVEN)
+        return TrialResult(TrialEnding.PROVEN)
     say(f"{ending.reason}; rehearsing the earlier version for comparison")
     earlier_by_name: dict[str, Service] = {}
     with suppress(PiclusterError):
@@ -88,12 +87,14 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None], working_pag
         )
     earlier = [find_installed_service(service) or service for service in earlier]
     if need := find_new_need(earlier, group.services):
-        return TrialResult(Verdict.IDLE, notes=(f"{skip_note} because {need} now",))
+        return TrialResult(TrialEnding.IDLE, notes=(f"{skip_note} because {need} now",))
     # A page that needs the network must not excuse a crash.
     if run_copies(earlier, (), working_pages if ending.code is None else ()).reason:
-        return TrialResult(Verdict.IDLE, notes=(f"{skip_note} because an offline copy fails with the earlier version too",))
+        return TrialResult(
+            TrialEnding.IDLE, notes=(f"{skip_note} because an offline copy fails with the earlier version too",)
+        )
     return TrialResult(
-        Verdict.REFUSED,
+        TrialEnding.REFUSED,
         ending.reason,
         ending.lines[-LINES:],
         ("if it failed only because it had no network, add --no-rehearsal",),

@@ -17,9 +17,17 @@ from picluster.provision.versions import Version
 from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.updates.addresses import describe_new_address
 from picluster.services.updates.items import ImageItem, is_owner_file
-from picluster.services.updates.last_update import LastUpdate
 from picluster.services.updates.node_paths import FAILED, SKIPPED
-from picluster.services.updates.record import Conclusion, DataState, Phase, Side, TrialOptions, TrialResult, UpdateRecord
+from picluster.services.updates.record import (
+    Conclusion,
+    DataState,
+    LastUpdate,
+    Phase,
+    Side,
+    TrialOptions,
+    TrialResult,
+    UpdateRecord,
+)
 from picluster.services.updates.system.data import list_files_written_since, list_volume_data
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.trial_unit import refuse_second_trial

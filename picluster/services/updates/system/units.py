@@ -25,9 +25,8 @@ from picluster.services.logs.program_log import COPY_LOGS, LINES, SEARCHED_LINES
 from picluster.services.logs.remote.reader import read_program_lines
 from picluster.services.system.fresh_health import renew_health
 from picluster.services.system.health_checks import run_health_check, visit_home_page
-from picluster.services.updates.port_choice import choose_port_check
 from picluster.services.updates.system.data import list_files_written_since
-from picluster.services.updates.trial import Trial, UnitState
+from picluster.services.updates.trial import Trial, UnitState, choose_port_check
 
 PROPERTIES = ("ActiveState", "SubState", "InvocationID", "Result", "ExecMainStatus", "CanReload", "NRestarts")
 POLL_S = 0.5

@@ -33,7 +33,7 @@ from picluster.runtime.layer_places import is_replaced_by_update
 from picluster.services.health.home_pages import WorkingPage
 from picluster.services.updates.addresses import move_to_present_address
 from picluster.services.updates.node_paths import PREPARED
-from picluster.services.updates.record import DataState, Phase, Side, TrialOptions, TrialResult, UpdateRecord, Verdict
+from picluster.services.updates.record import DataState, Phase, Side, TrialEnding, TrialOptions, TrialResult, UpdateRecord
 from picluster.services.updates.system.agent_calls import (
     ADDRESS_LEFT,
     AGENT,
@@ -201,7 +201,7 @@ class Updater:
         # A rollback is also for a service that has failed.
         is_held = update.data_from and earlier and earlier[0].run is RunMode.ONCE and not renew_hold_and_check_lease(earlier)
         if not services or not (is_held or any(read_unit_state(service.unit).is_active for service in earlier)):
-            return TrialResult(Verdict.IDLE, notes=(f"{_describe_subject(update)} is not running, so it had no trial",))
+            return TrialResult(TrialEnding.IDLE, notes=(f"{_describe_subject(update)} is not running, so it had no trial",))
         update = replace(update, excused=_list_excused_side_parts(update, views))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(read_unit_state(service.unit).can_reload for service in changed)
@@ -211,7 +211,7 @@ class Updater:
         baseline = Baseline(running, bystanders, visit_running_pages([*running, *bystanders], [*services, *bystanders]))
         if options.rehearse and not reloads and services[0].run is RunMode.ONCE:
             rehearsal = self._rehearse(update, baseline.pages)
-            if rehearsal.verdict is Verdict.REFUSED:
+            if rehearsal.verdict is TrialEnding.REFUSED:
                 with self._files.hold_lock():
                     self._files.conclude(update, Side.OLD)
                 restart_services(_list_users_of_moved_proxy(earlier, services))
@@ -227,7 +227,7 @@ class Updater:
                 problem = "the current data cannot be set aside: it is too large, or the disk is too full"
                 raise ProvisionError(f"{problem}. To roll back only the version, add --keep-data")
             if not options.unsaved and (problem := self._back_up(services, unsaved)):
-                return TrialResult(Verdict.UNSAVED, problem, unsaved=unsaved)
+                return TrialResult(TrialEnding.UNSAVED, problem, unsaved=unsaved)
             consequence = "a rollback could not restore it" if options.unsaved else "it was backed up first"
             notes += (f"{' and '.join(unsaved)} is too large to copy, so {consequence}",)
         with self._files.runtime_path("trial").open("w") as file:
@@ -277,7 +277,7 @@ class Updater:
         try:
             return rehearse_update(update, self._report_progress, working_pages)
         except ERRORS as error:
-            return TrialResult(Verdict.IDLE, notes=(f"{_describe_subject(update)} could not be rehearsed: {error}",))
+            return TrialResult(TrialEnding.IDLE, notes=(f"{_describe_subject(update)} could not be rehearsed: {error}",))
 
     def _run_trial(
         self,
@@ -337,7 +337,7 @@ class Updater:
             self._announce_outcome(update, "succeeded")
             seed_notes = (line for service in services for line in read_note(seed_note_name(service.name)).splitlines())
             return TrialResult(
-                Verdict.PROVEN, notes=(*_describe_unchecked_ports(trials.values()), *dict.fromkeys(seed_notes))
+                TrialEnding.PROVEN, notes=(*_describe_unchecked_ports(trials.values()), *dict.fromkeys(seed_notes))
             )
         lines = read_last_log_lines(unit or services[0].unit, update.proven_s)
         notes, problem = self._undo(earlier if update.app else services, baseline, undo_trials, reason)
@@ -347,12 +347,12 @@ class Updater:
             self._files.read_open_update() is not None and any(volume.mirrored for volume in update.volumes)
         ):
             raise ProvisionError(reason)  # no verdict: the other nodes go by the data that they find
-        return TrialResult(Verdict.UNDONE, reason, lines, tuple(notes), is_down=bool(problem))
+        return TrialResult(TrialEnding.UNDONE, reason, lines, tuple(notes), is_down=bool(problem))
 
     def _keep_failed_version(self, update: UpdateRecord, services: Sequence[Service], unit: str, reason: str) -> TrialResult:
         release_hold(services, answer=False)
         self._announce_outcome(update, f"was kept although it failed: {reason}")
-        return TrialResult(Verdict.PROVEN, reason, read_last_log_lines(unit, update.proven_s))
+        return TrialResult(TrialEnding.PROVEN, reason, read_last_log_lines(unit, update.proven_s))
 
     def _begin_trial(
         self, update: UpdateRecord, services: Sequence[Service], options: TrialOptions, *, reloads: bool

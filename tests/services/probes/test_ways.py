@@ -13,8 +13,8 @@ from picluster.core.model.messages import DataReports, Envelope, Services
 from picluster.core.model.services import ServiceReport
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
 from picluster.inventory import load
-from picluster.services.witness.system.knocks import knock, silence_port
-from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
+from picluster.services.probes.system.knocks import knock, silence_port
+from picluster.services.probes.ways import DECOY_PORT, FAILURES, Prober, Way, list_ways
 from picluster.sites.settings import REVERSE_PROXY
 from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, UNHEALTHY, cluster, everywhere, once
 from tests.services.old_addresses.test_packet_rules import NODES, House
@@ -87,16 +87,16 @@ def test_after_an_undone_change_the_ports_that_run_are_probed(keys, running):
     ],
 )
 def test_a_way_is_blocked_only_if_it_stays_silent_while_its_node_answers(open_ports, verdict):
-    witness = Witness(lambda places: {place: place[1] in open_ports for place in places})
-    *earlier, last = (witness.try_ways([WAY]) for _ in range(FAILURES))
+    prober = Prober(lambda places: {place: place[1] in open_ports for place in places})
+    *earlier, last = (prober.try_ways([WAY]) for _ in range(FAILURES))
     assert not any(report.unreached for report in earlier)
     assert last == verdict
 
 
-def test_a_witness_that_cannot_tell_leaves_the_verdict_to_the_others():
+def test_a_prober_that_cannot_tell_leaves_the_verdict_to_the_others():
     decoy = Way("pi1", "", "192.0.2.11", (DECOY_PORT,), 7654)
-    witness = Witness(lambda places: {place: True for place in places if place[1] in (DECOY_PORT, 7654)})
-    *_, verdict = (witness.try_ways([WAY, decoy]) for _ in range(FAILURES))
+    prober = Prober(lambda places: {place: True for place in places if place[1] in (DECOY_PORT, 7654)})
+    *_, verdict = (prober.try_ways([WAY, decoy]) for _ in range(FAILURES))
     assert verdict == Witnessed(("pi1",), (), ("pi1/wiki",))
     hardened = Reachability("pi2")
     hardened.receive_own(0, verdict)
@@ -117,7 +117,7 @@ def test_a_knock_tells_its_own_firewall_from_that_of_the_other_pi(tmp_path):
 
 
 def judge(verdicts, state, after_ns=0):
-    """`verdicts` has the ways that each witness finds blocked, and goes on saying so."""
+    """`verdicts` has the ways that each prober finds blocked, and goes on saying so."""
     reachability = Reachability("pi1")
     for now_ns in (0, min(after_ns, REPAIR_NS - 1)):
         for sender, ways in verdicts.items():
@@ -127,7 +127,7 @@ def judge(verdicts, state, after_ns=0):
     return report.state, bool(report.find_reason(Code.UNREACHABLE))
 
 
-def test_a_node_believes_only_what_all_its_witnesses_say():
+def test_a_node_believes_only_what_all_its_probers_say():
     both = {"pi2": ("pi1/wiki",), "pi3": ("pi1/wiki", "pi2/")}
     assert judge(both, RUNNING) == (RUNNING, True), "it first gets time to mend its rules"
     assert judge(both, RUNNING, REPAIR_NS) == (UNHEALTHY, True)

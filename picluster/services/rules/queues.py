@@ -1,8 +1,11 @@
-"""The order in which apps start when many come to a node at once.
+"""The order in which apps start or stop when many come to a node, or leave it, at once.
 
 If all began together, all would answer late. So only as many start at a time as the node has cores: first those with a
 higher priority, then the quick ones. An app that needs more memory than is left lets later ones pass, and waits until there
 is enough. Services that are no part of an app never wait.
+
+The time limit of a stop runs while Podman waits for a core. If thirty apps stopped together, they would be killed although
+each ends quickly. So only as many stop at a time as the node has cores, and the others go on serving.
 """
 
 from __future__ import annotations
@@ -12,6 +15,31 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import Task
+
+STOP_TURN_NS = 20 * NS_PER_S
+"""The next app begins after this long, even if the one before has a long grace period, or hangs."""
+
+
+class StopQueue:
+    def __init__(self, cores: int) -> None:
+        self._cores = cores
+        self._began_ns: dict[str, int] = {}
+        self.waiting: set[str] = set()
+        """The services that may not stop yet, as the last `admit` has found."""
+
+    def admit(self, now_ns: int, leaving: Sequence[Task]) -> None:
+        """`leaving` are the services that still run, and have to stop. Apps that others need come last."""
+        parts = [task for task in leaving if task.app]
+        apps = {task.app for task in parts}
+        self._began_ns = {app: began_ns for app, began_ns in self._began_ns.items() if app in apps}
+        stopping = sum(now_ns < began_ns + STOP_TURN_NS for began_ns in self._began_ns.values())
+        needed = {name for task in leaving for name in task.after}
+        for task in sorted(parts, key=lambda task: task.name in needed):
+            if stopping < self._cores and task.app not in self._began_ns:
+                self._began_ns[task.app] = now_ns
+                stopping += 1
+        self.waiting = {task.name for task in parts if task.app not in self._began_ns}
+
 
 TURN_NS = 3 * NS_PER_S
 """The next app begins after this long, even if the one before hangs."""

@@ -13,8 +13,8 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 from picluster.services.firewall.containers import DECOY_PORT
-from picluster.services.witness.system.knocks import knock, silence_port
-from picluster.services.witness.ways import Witness, list_ways
+from picluster.services.probes.system.knocks import knock, silence_port
+from picluster.services.probes.ways import Prober, list_ways
 
 DECOY_INTERFACE = "/sys/class/net/podman-decoy"
 STEADY_S = 15.0
@@ -24,7 +24,7 @@ REPAIR_PAUSE_S = 60.0
 
 def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
     """Try the ways at intervals, soon after each event, and often while something starts or is blocked."""
-    witness = Witness(knock)
+    prober = Prober(knock)
     repaired_s = -math.inf
     with ExitStack() as listeners:
         is_silenced = False
@@ -37,7 +37,7 @@ def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
             is_steady = False
             with suppress(ControlError):
                 snapshot = agent.get_snapshot()
-                report = witness.try_ways(list(list_ways(place.inventory, snapshot, place.node.name)))
+                report = prober.try_ways(list(list_ways(place.inventory, snapshot, place.node.name)))
                 agent.ask(report)
                 own_reports = filter(None, (view.report_of(place.node.name) for view in snapshot.services))
                 is_blocked = any(own.find_reason(Code.UNREACHABLE) for own in own_reports)
@@ -45,9 +45,9 @@ def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
                     repaired_s = time.monotonic()
                     (place.run_dir / FIREWALL_REQUEST).touch()
                 is_starting = any(view.active_on != view.runs_on for view in snapshot.services)
-                is_steady = not (witness.is_in_doubt or report.unreached or is_starting)
-            agent.rest(0 if witness.is_in_doubt else TROUBLE_S)
+                is_steady = not (prober.is_in_doubt or report.unreached or is_starting)
+            agent.rest(0 if prober.is_in_doubt else TROUBLE_S)
             if is_steady:
                 agent.wait(STEADY_S - TROUBLE_S)
-            if not witness.is_in_doubt:
+            if not prober.is_in_doubt:
                 agent.await_start_queue(STEADY_S - TROUBLE_S)

@@ -13,7 +13,7 @@ import time
 from collections.abc import Collection
 from contextlib import ExitStack, suppress
 
-from picluster.services.witness.ways import Place
+from picluster.services.probes.ways import Place
 
 IP_MINTTL = 21
 IPV6_MINHOPCOUNT = 73

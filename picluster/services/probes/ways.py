@@ -37,7 +37,7 @@ class Way(NamedTuple):
     ports: tuple[int, ...]
     """One of them has to answer. The owner may have closed the others."""
     control_port: int
-    """The node's port that each firewall has to allow. If that is silent too, the fault may be the witness's own."""
+    """The node's port that each firewall has to allow. If that is silent too, the fault may be this node's own."""
 
     @property
     def name(self) -> str:
@@ -48,16 +48,14 @@ class Way(NamedTuple):
         return {(self.address, port) for port in self.ports}
 
 
-def is_witnessed(service: Service) -> bool:
+def is_probed(service: Service) -> bool:
     return bool(service.container or service.answers_at)
 
 
-def list_ways(inventory: Inventory, snapshot: ClusterSnapshot, witness: str) -> Iterator[Way]:
-    others = [view for view in snapshot.nodes if view.name != witness and view.state in PRESENT_STATES and view.endpoint]
+def list_ways(inventory: Inventory, snapshot: ClusterSnapshot, prober: str) -> Iterator[Way]:
+    others = [view for view in snapshot.nodes if view.name != prober and view.state in PRESENT_STATES and view.endpoint]
     for node in others:
-        ways = (
-            way for service in filter(is_witnessed, inventory.services) for way in _list_ways_to(service, node, snapshot)
-        )
+        ways = (way for service in filter(is_probed, inventory.services) for way in _list_ways_to(service, node, snapshot))
         yield from dict.fromkeys(ways)
 
 
@@ -83,7 +81,7 @@ def _list_ways_to(service: Service, node: NodeView, snapshot: ClusterSnapshot) -
         yield Way(node.name, service.name, address, ports, int(port))
 
 
-class Witness:
+class Prober:
     """Counts the silent tries of each way."""
 
     def __init__(self, knock: Knock) -> None:
