@@ -1,4 +1,4 @@
-"""Bounds of real time within a story that is about something else. A test that is all about time is marked `timed`."""
+"""Bounds of real time within a long test that is about something else. A test that is all about time is marked `timed`."""
 
 import math
 import os

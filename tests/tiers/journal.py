@@ -13,7 +13,8 @@ class Result:
     """passed, failed or skipped."""
     seconds: float
     commit: str = ""
-    story: str = ""
+    long_test: str = ""
+    """The long test that it is a part of."""
 
 
 class Journal:
@@ -26,10 +27,10 @@ class Journal:
             file.write(f"\n{json.dumps(asdict(result))}")
 
     def results(self):
-        """Oldest first. What stood in a line that was cut off counts as not run."""
+        """Oldest first. What stood in a line that was cut off, or has other fields, counts as not run."""
         results = []
         for line in self.path.read_text(encoding="utf-8").splitlines() if self.path.exists() else ():
-            with suppress(json.JSONDecodeError):
+            with suppress(json.JSONDecodeError, TypeError):
                 results.append(Result(**json.loads(line)))
         return results
 

@@ -8,27 +8,27 @@ from tests.tiers import ROOT
 DURATIONS = ROOT / ".ci/durations"
 PROVEN = ROOT / ".ci/proven"
 STAGE = "release:"
-"""Begins the recorded name of a stage of the release check. Some stages of a landing have the same names, but do less."""
+"""Begins the recorded name of a stage of the release check."""
 
 
 def read_durations(file=DURATIONS):
-    """Seconds by the name of a stage or story."""
+    """Seconds by the name of a stage or long test."""
     return {name: int(seconds) for seconds, name in (line.split(maxsplit=1) for line in _lines(file))}
 
 
 def write_durations(durations, file=DURATIONS):
-    heading = "# Seconds on two cores, with the usual workers. Written by make release-check and .ci/run --record.\n"
+    heading = "# Seconds on two cores, with the usual workers. Written by make release-check.\n"
     lines = (f"{math.ceil(seconds):5d}  {name}\n" for name, seconds in sorted(durations.items()))
     file.write_text(heading + "".join(lines), encoding="utf-8")
 
 
-def story_durations(results):
-    """Of the stories whose tests have all passed: one that failed has ended early."""
+def long_test_durations(results):
+    """Of those whose parts have all passed: one that failed has ended early."""
     seconds = Counter()
     for result in results:
-        seconds[result.story] += result.seconds
-    broken = {result.story for result in results if result.outcome != "passed"}
-    return {story: total for story, total in seconds.items() if story and story not in broken}
+        seconds[result.long_test] += result.seconds
+    broken = {result.long_test for result in results if result.outcome != "passed"}
+    return {test: total for test, total in seconds.items() if test and test not in broken}
 
 
 def stage_durations(names, results):

@@ -15,20 +15,20 @@ from pathlib import Path
 from tests.tiers import ROOT, records
 from tests.tiers.journal import Journal
 from tests.tiers.shards import DIVIDED, divide, parse_shard
-from tests.tiers.stages import collect, git, make, run_stage
+from tests.tiers.stages import collect_marks, git, make, run_stage
 
 CUTS = 32
 """Faults of a mirror's writer: four rounds of all kinds. `make cuts` has more."""
 
 
-def stages(journal, commit, labs, stories=None):
-    """Commands by name, the quick ones first. Those that get the journal are resumed test by test. `stories` is a file that
-    limits the divided stages."""
+def stages(journal, commit, labs, listing=None):
+    """Commands by name, the quick ones first. Those that get the journal are resumed test by test. `listing` is a file with
+    the long tests of the divided stages."""
     resumed = (f"--journal={journal.path}", f"--commit={commit}")
     # Each check has a new seed, and keeps it: a run that has failed is not repaired by another seed.
     first = next((result.commit for result in journal.results()), commit)
     whole, seed = (*resumed, "--no-skips"), f"--seed={int(first[:5], 16)}"
-    divided = (*whole, f"--stories={stories}") if stories else whole
+    divided = (*whole, f"--long-tests={listing}") if listing else whole
     changed = [f"--since={proven}"] if (proven := records.read_proven()) else []
     return {
         "demo": make("demo"),
@@ -74,11 +74,11 @@ def choose(arguments, journal, commit, clone):
         return {name: commands[name] for name in names}
     number, count = arguments.shard
     durations = records.read_durations(clone / records.DURATIONS.relative_to(ROOT))
-    shards = divide(commands, collect("--list-marks", clone), durations, count)
+    shards = divide(commands, collect_marks(clone), durations, count)
     print(f"the shards should take {', '.join(f'{one.seconds / 60:.0f}' for one in shards)} minutes on two cores")
-    own, stories = shards[number - 1], clone / ".git/stories"
-    stories.write_text("\n".join(own.stories), encoding="utf-8")
-    commands = stages(journal, commit, arguments.labs, stories)
+    own, listing = shards[number - 1], clone / ".git/long-tests"
+    listing.write_text("\n".join(own.tests), encoding="utf-8")
+    commands = stages(journal, commit, arguments.labs, listing)
     return {
         f"{name} {number}/{count}" if name in DIVIDED else name: commands[name]
         for name in names
@@ -169,7 +169,7 @@ def main(words):
     is_passed = set(commands) <= journal.passed()
     if not arguments.shard:
         measured = records.stage_durations(set(names) - set(DIVIDED), journal.results())
-        records.write_durations(records.read_durations() | measured | records.story_durations(journal.latest().values()))
+        records.write_durations(records.read_durations() | measured | records.long_test_durations(journal.latest().values()))
     if arguments.shard and is_passed:
         print(f"This shard has passed. Give {journal.path} and those of the other shards to --merge")
     elif commits := proven_commits(names, journal):

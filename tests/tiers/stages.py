@@ -27,11 +27,11 @@ def git(*words, checkout=ROOT):
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
-def collect(option, checkout=ROOT):
-    """What one of the plugin's `--list-…` options writes about all tests."""
+def collect_marks(checkout=ROOT):
+    """The names of the marks of each long test."""
     with tempfile.TemporaryDirectory(prefix="picluster-list-") as directory:
         file = Path(directory, "list.json")
-        command = make("test-all", "--collect-only", "-qq", "-m", "", f"{option}={file}", WORKERS=0)
+        command = make("test-all", "--collect-only", "-qq", "-m", "", f"--list-marks={file}", WORKERS=0)
         done = subprocess.run(command, cwd=checkout, env=_environment(), stdout=subprocess.PIPE, text=True, check=False)
         if done.returncode:
             sys.exit(f"the tests cannot be collected:\n{done.stdout[-5_000:]}")

@@ -10,7 +10,6 @@ import pytest
 from tests.needs import need
 from tests.tiers import ROOT, records, release
 from tests.tiers.journal import Journal, Result
-from tests.tiers.landing import changes_since
 from tests.tiers.stages import git
 
 TESTS = """
@@ -62,13 +61,14 @@ def test_only_what_has_not_passed_runs_again(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_timed_test_is_no_part_of_its_files_story(tmp_path):
+def test_a_timed_test_is_not_chosen_with_the_scenarios_of_its_file(tmp_path):
     (tmp_path / "chosen").write_text("test_it.py\n")
-    assert run_pytest(tmp_path, "--stories=chosen", "--list-stories=list") == (0, {"scenario": "passed"})
-    assert json.loads((tmp_path / "list").read_text()) == [
-        ["test_it.py", "test_it.py::test_machine"],
-        ["test_it.py::test_timed"],
-    ]
+    assert run_pytest(tmp_path, "--long-tests=chosen", "--list-marks=list") == (0, {"scenario": "passed"})
+    assert json.loads((tmp_path / "list").read_text()) == {
+        "test_it.py": ["scenario"],
+        "test_it.py::test_machine": ["machine", "xdist_group"],
+        "test_it.py::test_timed": ["scenario", "timed"],
+    }
 
 
 def test_a_line_that_was_cut_off_loses_only_itself(tmp_path):
@@ -80,9 +80,9 @@ def test_a_line_that_was_cut_off_loses_only_itself(tmp_path):
     assert journal.passed() == {"first", "third"}
 
 
-def test_the_duration_of_a_story_that_failed_is_not_recorded(tmp_path):
+def test_the_duration_of_a_long_test_that_failed_is_not_recorded(tmp_path):
     tests = [("a", "passed"), ("a", "passed"), ("b", "passed"), ("b", "failed"), ("", "passed")]
-    measured = records.story_durations([Result("test", outcome, 1.2, story=story) for story, outcome in tests])
+    measured = records.long_test_durations([Result("test", outcome, 1.2, long_test=test) for test, outcome in tests])
     records.write_durations(measured, tmp_path / "durations")
     assert records.read_durations(tmp_path / "durations") == {"a": 3}
 
@@ -117,20 +117,14 @@ def test_a_check_that_is_resumed_after_a_fix_names_both_commits(tmp_path, capsys
     release.report(stages, journal)
     assert f"failed on {first[:8]}, then passed on {second[:8]}: picky" in capsys.readouterr().out
     records.write_proven([first, second], tmp_path / "proven")
-    assert changes_since(records.read_proven(tmp_path / "proven"), checkout) == {"file": 2}
-
-
-@pytest.mark.parametrize("proven", ["", "0123456789abcdef"])
-def test_without_a_known_commit_no_story_is_preferred(tmp_path, proven):
-    commit(tmp_path, "only")
-    assert changes_since(proven, tmp_path) == {}
+    assert records.read_proven(tmp_path / "proven") == first
 
 
 def test_a_check_continues_in_another_clone(tmp_path):
     checkout, here, there = tmp_path / "checkout", Journal(tmp_path / "here"), Journal(tmp_path / "there")
     stages = {"easy": ["true"], "picky": ["grep", "mended", "file"]}
     first = commit(checkout, "broken")
-    here.add(Result("a machine test", "passed", 600, first, story="a machine test"))
+    here.add(Result("a machine test", "passed", 600, first, long_test="a machine test"))
     check(stages, here, first, checkout)
 
     release.merge(there, here)

@@ -11,11 +11,10 @@ from tests.tiers import ROOT, records, release
 from tests.tiers.journal import Journal
 from tests.tiers.shards import DIVIDED, divide
 from tests.tiers.stages import git
-from tests.tiers.stories import ON_MACHINES
 
 DURATIONS = records.read_durations()
 STAGES = list(release.stages(Journal(os.devnull), "0" * 40, labs=2))
-MARKS = {story: ["machine" if story.startswith(ON_MACHINES) else "scenario"] for story in DURATIONS if "/" in story}
+MARKS = {test: ["machine" if "/machines/" in test else "scenario"] for test in DURATIONS if "/" in test}
 MAKEFILE = """
 PYTEST = "$(PYTHON)" -m pytest -p tests.tiers.plugin test_it.py
 release-check: ; "$(PYTHON)" -c 'import os, sys; os.geteuid = int; from tests.tiers.release import main; \\
@@ -44,11 +43,11 @@ def test_emulated(): pass
 
 
 @pytest.mark.parametrize("count", [1, 2, 6, 500])
-def test_each_stage_and_story_is_in_one_shard_whatever_the_order_of_collection(count):
+def test_each_stage_and_test_is_in_one_shard_whatever_the_order_of_collection(count):
     marks = MARKS | {"tests/machines/test_new.py::test": ["machine"]}
     shards = divide(STAGES, marks, DURATIONS, count)
     assert sorted(name for shard in shards for name in shard.stages) == sorted(set(STAGES) - set(DIVIDED))
-    assert sorted(story for shard in shards for story in shard.stories) == sorted(marks)
+    assert sorted(test for shard in shards for test in shard.tests) == sorted(marks)
     assert shards == divide(STAGES[::-1], dict(reversed(marks.items())), DURATIONS, count)
 
 
@@ -57,7 +56,7 @@ def test_six_shards_end_within_a_minute():
     assert max(seconds) - min(seconds) < 60
 
 
-def test_a_story_counts_by_how_many_run_beside_it():
+def test_a_test_counts_by_how_many_run_beside_it():
     marks = {"a": ["machine", "alone"], "b": ["machine", "timed"], "c": ["scenario"], "d": ["timed"], "e": ["emulated"]}
     assert [shard.seconds for shard in divide([], marks, dict.fromkeys(marks, 60), 5)] == [60, 60, 30, 20, 0]
 
