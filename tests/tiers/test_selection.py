@@ -19,10 +19,10 @@ SERVICES = "tests/machines/services/test_services.py::test"
 PATH = "tests/test_it.py"
 TEXT = """\
 import os
-from picluster.old import one
+from package.old import one
 
 def test_it():
-    from picluster.old import two
+    from package.old import two
 """ + "".join(f"    assert one({number}) == two({number})\n" for number in range(9))
 
 
@@ -105,7 +105,7 @@ def proven(tmp_path):
     ("old", "new", "counts"),
     [
         ("", "", False),
-        ("picluster.old", "picluster.new", False),
+        ("package.old", "package.new", False),
         ("import os\n", "", False),
         ("one(3) ==", "one(  # a comment\n3) ==", False),
         ("two(3)", "two(4)", True),
