@@ -23,7 +23,7 @@
 ##   make household          * Home Assistant and other real programs under seeded faults, judged from outside; 20 minutes
 ##   make ordinary-days      * a switch reboots, a card pauses, no Pi dies: never worse than Docker on one Pi
 ##   make data-safety          an owner's random months over the real planners: no program may start on the wrong data
-##   make mutants              a sample of small mistakes in the code, which the tests have to notice; under an hour
+##   make mutants              a sample of small mistakes in the code, which the tests have to notice; up to three hours
 ##   make release-check      * every test, on the last commit; it continues where it stopped; hours. ARGS=--help shows how to shard it
 ##
 ## Benchmarks (* needs root):

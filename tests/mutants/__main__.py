@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.mutants.changes import find_changed_lines
 from tests.mutants.play import measure
-from tests.mutants.targets import ROOT, TARGETS, target_of
+from tests.mutants.targets import ROOT, list_modules, list_packages
 from tests.no_reboot import without_permission
 
 COPY = "PICLUSTER_MUTANTS_COPY"
@@ -30,7 +30,7 @@ def main() -> int:
         except subprocess.CalledProcessError:
             sys.exit(f"git cannot compare with {arguments.since}. Name a commit of this clone, or leave out --since")
         return run_in_copy(changed)
-    targets = {name: target_of(name) for name in arguments.targets or TARGETS}
+    targets = {name: list_modules(name) for name in arguments.targets or list_packages()}
     changed = json.loads((ROOT / CHANGED).read_text(encoding="utf-8"))
     rounds = 1 if arguments.quick else None
     return measure(targets, arguments.each, arguments.seed, arguments.minutes * 60, rounds, changed=changed)
@@ -41,16 +41,16 @@ def parse() -> argparse.Namespace:
         prog="make mutants", description="Put small mistakes into the code; tests have to notice."
     )
     parser.add_argument(
-        "targets", nargs="*", metavar="TARGET", help=f"of {', '.join(TARGETS)}, or one of their files; all by default"
+        "targets", nargs="*", metavar="TARGET", help="a module or folder below picluster/; each package by default"
     )
-    parser.add_argument("--each", type=int, default=20, help="how many mutants of each target (%(default)s)")
+    parser.add_argument("--each", type=int, default=10, help="how many mutants of each target (%(default)s)")
     parser.add_argument("--seed", type=int, default=1, help="which of them (%(default)s)")
-    parser.add_argument("--minutes", type=float, default=55.0, help="how long all may take (%(default)g)")
+    parser.add_argument("--minutes", type=float, default=180.0, help="how long all may take (%(default)g)")
     parser.add_argument("--since", metavar="COMMIT", help="only in the lines that have changed since then")
-    parser.add_argument("--quick", action="store_true", help="only the first round of each target's tests")
+    parser.add_argument("--quick", action="store_true", help="only the tests that import a module or have its name")
     arguments = parser.parse_args()
-    if unknown := [name for name in arguments.targets if target_of(name) is None]:
-        parser.error(f"there is no target {', '.join(unknown)}; there are {', '.join(TARGETS)}")
+    if unknown := [name for name in arguments.targets if not list_modules(name)]:
+        parser.error(f"picluster/ has no module or folder {', '.join(unknown)}")
     if arguments.each < 1:
         parser.error("--each has to be at least 1")
     return arguments

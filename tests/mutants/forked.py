@@ -58,13 +58,16 @@ def warm_up():
     assert "picluster" not in sys.modules, "a fork would not load the mutant"
 
 
-def run(files, deadline_s, limits=None):
-    """With `limits`, only the tests that it names run, in its order, and each may cost that much."""
+def run(files, deadline_s, limits=None, traces=None):
+    """With `limits`, only the tests that it names run, in its order, and each may cost that much.
+
+    `traces` is the folder in which the probes in child programs leave their files.
+    """
     reader, writer = Pipe(duplex=False)
     sys.stdout.flush()
     if not (child := os.fork()):
         try:
-            _be_pytest(files, _Plugin(writer, limits))
+            _be_pytest(files, _Plugin(writer, limits, traces))
         finally:
             os._exit(0)
     ended = ctypes.CDLL(None).syscall(PIDFD_OPEN, child, 0)
@@ -113,8 +116,9 @@ def _be_pytest(files, plugin):
 
 
 class _Plugin:
-    def __init__(self, writer, limits):
+    def __init__(self, writer, limits, traces):
         self._writer, self._limits, self._reached = writer, limits, set()
+        self._traces = traces
         setattr(sys, PROBE, self._reach)
         signal.signal(signal.SIGVTALRM, self._computes_too_long)
 
@@ -137,6 +141,11 @@ class _Plugin:
         if (message := ("reached", self._credited, number)) not in self._reached:
             self._reached.add(message)
             self._writer.send(message)
+
+    def _collect_traces(self):
+        for trace in self._traces.iterdir() if self._traces else ():
+            trace.unlink()
+            self._reach(int(trace.name))
 
     def _tell(self, outcome):
         cost = Cost(time.monotonic() - self._began.wall_s, time.process_time() - self._began.processor_s)
@@ -167,6 +176,7 @@ class _Plugin:
         if self._limits:
             by_name = {name: item for item, name in self._names.items()}
             items[:] = [by_name[name] for name in self._limits if name in by_name]
+        self._collect_traces()
         self._tell("passed")
 
     @pytest.hookimpl(tryfirst=True)
@@ -176,13 +186,16 @@ class _Plugin:
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):
         """What a shared fixture reaches may matter to any test."""
+        self._collect_traces()
         before = self._credited
         self._credited = before if fixturedef.scope == "function" else COLLECTION
         try:
             return (yield)
         finally:
+            self._collect_traces()
             self._credited = before
 
     def pytest_runtest_logreport(self, report):
+        self._collect_traces()
         if report.when == "call" or not report.passed:
             self._tell(report.outcome)

@@ -34,6 +34,8 @@ LEFT_ALONE = (ast.JoinedStr, ast.Assert, ast.Import, ast.ImportFrom, ast.MatchVa
 f-string are wrong, too."""
 PROBE = "mutant_reached"
 """The attribute of `sys` that a probe calls with its number, in a process that has it."""
+TRACE = "try: open({path!r}, 'a').close()\nexcept OSError: pass"
+"""What a probe runs in any other program. It needs no variable, descriptor or module, which a program may not inherit."""
 
 
 @dataclass(frozen=True)
@@ -61,11 +63,15 @@ def mutations(text: bytes) -> list[Mutation]:
     return finder.found
 
 
-def with_probes(text: bytes, places: dict[int, Mutation]) -> bytes:
-    """A text that does the same, and tells when it comes to the place of a mutation. That is far cheaper than tracing."""
+def with_probes(text: bytes, places: dict[int, Mutation], traces: str) -> bytes:
+    """A text that does the same, and tells when it comes to the place of a mutation. That is far cheaper than tracing.
+
+    In a child program it tells by creating a file in the folder `traces`, with the mutation's number as its name.
+    """
     insertions = []
     for number, place in places.items():
-        probe = f"getattr(__import__('sys'), '{PROBE}', int)({number})"
+        trace = TRACE.format(path=f"{traces}/{number}")
+        probe = f"getattr(__import__('sys'), '{PROBE}', lambda _: exec({trace!r}, {{}}))({number})"
         if place.new.startswith("("):
             insertions += [(place.start, -place.end, f"({probe}, "), (place.end, 0, ")[1]")]
         else:

@@ -2,6 +2,7 @@
 
 import math
 import random
+import tempfile
 import time
 from collections import Counter
 from contextlib import contextmanager
@@ -13,6 +14,7 @@ from pathlib import Path
 from tests.mutants import forked
 from tests.mutants.forked import COLLECTION, Cost
 from tests.mutants.mutations import Mutation, mutations, with_probes
+from tests.mutants.targets import MOST_FILES, ImportGraph
 
 AIM_PERCENT = 90
 SLOWER = 5
@@ -26,12 +28,16 @@ class Fate(StrEnum):
     NOTICED = "noticed"
     SURVIVED = "survived"
     UNREACHED = "not reached"
-    """In the process of any test, or a fork of it. Programs that a test starts are not watched."""
+    """By a test, or by a program that it starts. A program with a /tmp of its own cannot tell."""
     UNDECIDED = "undecided"
     """A test waited too long, was killed, or did not fail again. The machine may be the cause."""
     UNPLAYED = "not played"
     UNLOADABLE = "not importable"
-    """It needs no test to be noticed, so it is the only kind that does not count."""
+    """It needs no test to be noticed, so it does not count."""
+
+
+COUNTED = (Fate.NOTICED, Fate.SURVIVED, Fate.UNDECIDED)
+"""The rate is about these."""
 
 
 class NotMeasuredError(Exception):
@@ -50,42 +56,46 @@ class Mutant:
 
 
 def measure(targets, each, seed, most_s, rounds=None, spare=SPARE, changed=None) -> int:
-    """Prints the fates of `each` mutants of each target, and returns the exit code. `changed` limits them to these lines,
-    by path."""
+    """Prints the fates of `each` mutants of each target, and returns the exit code. `targets` has the modules by
+    target. `changed` limits the mutants to these lines, by path."""
     forked.warm_up()
-    deadline_s, fates = time.monotonic() + most_s, []
-    for name, target in targets.items():
+    graph = ImportGraph(Path())
+    deadline_s, played = time.monotonic() + most_s, []
+    for name, modules in targets.items():
         began_s, remark = time.monotonic(), ""
-        found = [mutant for path in target.files(Path()) for mutant in _find(path, changed)]
+        found = [mutant for path in modules if changed is None or path in changed for mutant in _find(path, changed)]
         if changed is not None and not found:
             continue
         random.Random(f"{seed} {name}").shuffle(found)
         mutants = found[:each]
         try:
-            if skipped := sum(_play(_left(mutants), files, deadline_s, spare) for files in target.tests(Path())[:rounds]):
+            if skipped := _play_rounds(mutants, graph, rounds or len(MOST_FILES), deadline_s, spare):
                 remark = f"; {skipped} tests cannot run here"
         except NotMeasuredError as error:
             remark = f"; NOT MEASURED: {error}"
             for mutant in _left(mutants):
                 mutant.fate = Fate.UNPLAYED
-        own = [mutant.fate for mutant in mutants]
-        print(f"{name:<20} {tally(own)}; drawn from {len(found)}; {time.monotonic() - began_s:.0f} s{remark}")
-        for mutant in sorted(_left(mutants), key=lambda one: (one.path, one.mutation.start)):
-            if mutant.fate is not Fate.UNPLAYED:
-                print(f"  {mutant.path}:{mutant.mutation.line}: {mutant.fate}: {mutant.mutation}")
-        fates += own
-    if changed is not None and not fates:
+        own = tally([mutant.fate for mutant in mutants])
+        print(f"{name:<20} {own}; drawn from {len(found)}; {time.monotonic() - began_s:.0f} s{remark}", flush=True)
+        played += sorted(mutants, key=lambda mutant: (mutant.path, mutant.mutation.start))
+    if changed is not None and not played:
         print("no code of these targets has changed")
         return 0
+    for fate in (Fate.UNREACHED, Fate.UNDECIDED, Fate.SURVIVED):
+        if lines := [
+            f"  {mutant.path}:{mutant.mutation.line}: {mutant.mutation}" for mutant in played if mutant.fate is fate
+        ]:
+            print(f"{fate}:", *lines, sep="\n")
+    fates = [mutant.fate for mutant in played]
     print(f"seed {seed}: {tally(fates)}; {against_aim(fates)}")
     return 0 if is_measured(fates) else 1
 
 
 def tally(fates):
     counts = Counter(fates)
-    others = "".join(f", {counts[fate]} {fate}" for fate in Fate if counts[fate] and fate is not Fate.NOTICED)
-    uncounted = " and not counted" if counts[Fate.UNLOADABLE] else ""
-    return f"{counts[Fate.NOTICED]} of {len(fates) - counts[Fate.UNLOADABLE]} noticed{others}{uncounted}"
+    missed = "".join(f", {counts[fate]} {fate}" for fate in (Fate.SURVIVED, Fate.UNDECIDED) if counts[fate])
+    others = "".join(f"; {counts[fate]} {fate}" for fate in Fate if counts[fate] and fate not in COUNTED)
+    return f"{counts[Fate.NOTICED]} of {sum(counts[fate] for fate in COUNTED)} noticed{missed}{others}"
 
 
 def is_measured(fates):
@@ -95,7 +105,9 @@ def is_measured(fates):
 def against_aim(fates):
     if not is_measured(fates):
         return "the rate could not be measured"
-    percent = 100 * fates.count(Fate.NOTICED) // (len(fates) - fates.count(Fate.UNLOADABLE))
+    if not (counted := sum(fate in COUNTED for fate in fates)):
+        return "no test reaches this code"
+    percent = 100 * fates.count(Fate.NOTICED) // counted
     return f"{percent} % {'meets' if percent >= AIM_PERCENT else 'is below'} the aim of {AIM_PERCENT} %"
 
 
@@ -111,16 +123,21 @@ def _left(mutants):
     return [mutant for mutant in mutants if mutant.is_left]
 
 
+def _play_rounds(mutants, graph, rounds, deadline_s, spare):
+    """Returns how many tests were skipped."""
+    skipped, done = 0, set()
+    for number in range(rounds):
+        files = {file for path in {mutant.path for mutant in _left(mutants)} for file in graph.find_tests(path)[number]}
+        skipped += _play(_left(mutants), sorted(files - done), deadline_s, spare)
+        done |= files
+    return skipped
+
+
 def _play(mutants, files, deadline_s, spare):
     """One round: finds the tests that reach each mutant, and runs those with it. Returns how many tests were skipped."""
     if not mutants or not files:
         return 0
-    probes = {}
-    for number, mutant in enumerate(mutants):
-        probes.setdefault(mutant.path, {})[number] = mutant.mutation
-    sound = _run({path: with_probes(Path(path).read_bytes(), own) for path, own in probes.items()}, files, deadline_s)
-    if not sound.is_complete:
-        raise NotMeasuredError(f"{sound.failed or 'pytest ' + ' '.join(files)} fails without any mutant; mend that first")
+    sound = _run_with_probes(mutants, files, deadline_s)
     limits = _limits(sound.passed, spare)
     for number, tests in sorted(sound.reached.items()):
         mutant = mutants[number]
@@ -131,6 +148,26 @@ def _play(mutants, files, deadline_s, spare):
             if (mutant.fate, fate) != (Fate.UNDECIDED, Fate.SURVIVED):
                 mutant.fate = fate
     return len(sound.skipped)
+
+
+def _run_with_probes(mutants, files, deadline_s):
+    """A file that fails only with the probes is left out. It judges the text of the code, so it would notice any mutant."""
+    probes = {}
+    for number, mutant in enumerate(mutants):
+        probes.setdefault(mutant.path, {})[number] = mutant.mutation
+    while files:
+        with tempfile.TemporaryDirectory(prefix="traces-") as traces:
+            Path(traces).chmod(0o777)  # some programs give up root
+            texts = {path: with_probes(Path(path).read_bytes(), own, traces) for path, own in probes.items()}
+            sound = _run(texts, files, deadline_s, traces=Path(traces))
+        if sound.is_complete:
+            return sound
+        failed = _file(sound.failed or COLLECTION)
+        if failed not in files or not _run({}, [failed], deadline_s).is_complete:
+            raise NotMeasuredError(f"{sound.failed or 'pytest ' + ' '.join(files)} fails without any mutant; fix that first")
+        print(f"left out {failed}, which fails with probes in the code")
+        files = [file for file in files if file != failed]
+    return forked.Run()
 
 
 def _limits(costs, spare):
@@ -166,10 +203,10 @@ def _fate(mutant, limits, deadline_s):
     return Fate.NOTICED
 
 
-def _run(texts, files, deadline_s, limits=None):
+def _run(texts, files, deadline_s, limits=None, traces=None):
     if time.monotonic() < deadline_s:
         with _replaced(texts):
-            run = forked.run(files, deadline_s, limits)
+            run = forked.run(files, deadline_s, limits, traces)
         if time.monotonic() < deadline_s:
             return run
     raise NotMeasuredError("the time was over; allow more with --minutes")

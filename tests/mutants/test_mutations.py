@@ -5,7 +5,7 @@ import ast
 import pytest
 
 from tests.mutants.mutations import mutations, with_probes
-from tests.mutants.targets import ROOT, TARGETS
+from tests.mutants.targets import ROOT, list_modules, list_packages
 
 
 def made(line):
@@ -41,12 +41,12 @@ def test_mistakes_of_each_kind(line, wrong):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("target", TARGETS)
+@pytest.mark.parametrize("target", list_packages())
 def test_the_mutants_and_probes_of_every_target_can_be_read(target):
-    for path in TARGETS[target].files():
+    for path in list_modules(target)[::4]:
         text = (ROOT / path).read_bytes()
         sample = mutations(text)[::40]  # all would take a minute
-        ast.parse(with_probes(text, dict(enumerate(sample))))
+        ast.parse(with_probes(text, dict(enumerate(sample)), "/a 'folder'"))
         for one in sample:
             mutated = one.apply(text)
             assert mutated != text

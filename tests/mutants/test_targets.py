@@ -1,70 +1,61 @@
-"""No code that decides is forgotten."""
-
-import re
-from pathlib import PurePosixPath
+"""A module meets the tests that are nearest to it first."""
 
 import pytest
 
-from tests.mutants.targets import ROOT, TARGETS, Target, target_of
+from tests.mutants.targets import ImportGraph, list_modules, list_packages
 
-PACKAGES = (
-    "**/rules",
-    "cards/flashing",
-    "controller/edits",
-    "controller/recovery",
-    "core/conditions",
-    "core/vitals",
-    "failover",
-    "monitoring/doctor",
-    "provision/trust",
-    "apps/compose",
-    "services/updates",
+FILES = {
+    "picluster/part/__init__.py": "",
+    "picluster/part/rules/choice.py": "",
+    "picluster/part/program.py": "import picluster.part.rules.choice",
+    "tests/part/test_choice.py": "",
+    "tests/part/test_neighbour.py": "",
+    "tests/other/test_direct.py": "from picluster.part.rules import (\n    another,\n    choice,\n)",
+    "tests/other/test_supported.py": "from tests.support.fakes import Fake",
+    "tests/support/fakes.py": "import picluster.part.rules.choice",
+    "tests/shared/conftest.py": "from tests.support import fakes",
+    "tests/shared/test_fixture.py": "",
+    "tests/other/test_child.py": "COMMAND = ['python', '-m', 'picluster.part.program']",
+    "tests/other/test_unrelated.py": "import picluster.part.rules.choices",
+    "tests/machines/test_booted.py": "import picluster.part.rules.choice",
+}
+
+
+@pytest.fixture
+def project(tmp_path):
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    return tmp_path
+
+
+def test_importers_come_first_then_neighbours_then_the_tests_of_its_users(project):
+    assert ImportGraph(project).find_tests("picluster/part/rules/choice.py") == [
+        [
+            f"tests/{name}.py"
+            for name in ("part/test_choice", "other/test_direct", "other/test_supported", "shared/test_fixture")
+        ],
+        ["tests/part/test_neighbour.py"],
+        ["tests/other/test_child.py"],
+    ]
+
+
+def test_a_module_that_all_tests_import_meets_only_some(project):
+    for number in range(50):
+        (project / f"tests/other/test_{number}.py").write_text("import picluster.part.rules.choice")
+    rounds = ImportGraph(project).find_tests("picluster/part/rules/choice.py")
+    assert (rounds[0][0], list(map(len, rounds))) == ("tests/part/test_choice.py", [10, 15, 10])
+
+
+@pytest.mark.parametrize(
+    ("target", "modules"),
+    [
+        ("part", ["__init__.py", "program.py", "rules/choice.py"]),
+        ("part/program.py", ["program.py"]),
+        ("gone.py", []),
+        ("../tests", []),
+    ],
 )
-
-
-@pytest.fixture(scope="module")
-def mutated():
-    return [file for target in TARGETS.values() for file in target.files()]
-
-
-@pytest.mark.parametrize("package", PACKAGES)
-def test_every_package_that_decides_is_mutated(package, mutated):
-    files = {path.relative_to(ROOT).as_posix() for path in ROOT.glob(f"picluster/{package}/**/*.py")}
-    assert files
-    assert files - set(mutated) == set()
-
-
-def test_every_file_is_mutated_in_which_the_architecture_says_that_a_thing_is_decided(mutated):
-    page = (ROOT / "docs/project/architecture.md").read_text(encoding="utf-8")
-    table = page.split("## Where to find each decision")[1].split("\n## ")[0]
-    files = []
-    for name in re.findall(r"`(\S+\.py)`", table):
-        files.append(PurePosixPath("picluster", name) if "/" in name else files[-1].with_name(name))
-    assert len(files) > 40
-    assert set(map(str, files)) - set(mutated) == set()
-
-
-def test_no_file_counts_twice(mutated):
-    assert len(mutated) == len(set(mutated))
-
-
-@pytest.mark.parametrize("name", TARGETS)
-def test_every_round_has_tests(name):
-    assert all(TARGETS[name].tests())
-
-
-def test_a_file_of_tests_belongs_to_the_last_round_that_names_it():
-    first, second = Target("", "mutants", "mutants/test_targets.py").tests()
-    assert second == ["tests/mutants/test_targets.py"]
-    assert second[0] not in first
-
-
-def test_a_file_that_is_gone_is_an_error():
-    with pytest.raises(FileNotFoundError, match="picluster/gone"):
-        Target("gone.py").files()
-
-
-def test_one_file_can_be_named():
-    target = target_of("failover/voter.py")
-    assert (target.files(), target.tests()) == (["picluster/failover/voter.py"], TARGETS["failover"].tests())
-    assert target_of("errors.py") is None
+def test_a_target_is_a_module_or_a_folder(project, target, modules):
+    assert list_modules(target, project) == [f"picluster/part/{module}" for module in modules]
+    assert list_packages(project) == ["part"]
