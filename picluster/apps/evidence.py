@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, cast
 
 from picluster.apps.links.system.own_files import read_own_files
 from picluster.apps.links.tasks import OwnFile
-from picluster.apps.moves.forwarded_ports import map_targets
-from picluster.apps.moves.old_firewall import LIST_RULES, OldFirewall
+from picluster.apps.moves.old_firewall import LIST_RULES, OldFirewall, map_targets
 from picluster.apps.moves.projects import OldProject
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory

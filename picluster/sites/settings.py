@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
+from picluster.core import home_network
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.home_network import is_private_name
 from picluster.inventory.site_paths import EXACT
 from picluster.sites.acme.settings import Domain
 
+PRIVATE_DOMAINS = home_network.PRIVATE_DOMAINS
+"""Names in .local are resolved by mDNS, and no site has one."""
+
+
+def private_domain_of(site: str) -> str | None:
+    """Return the private domain of a site, such as `home` for `photos.home`, or None if it is in no private domain."""
+    return next((domain for domain in PRIVATE_DOMAINS if site.endswith(f".{domain}")), None)
+
+
 REVERSE_PROXY = "front-door"
 """The name of the service. Nodes and scripts know it."""
-"""The name of the service."""
 UNIT = "haproxy.service"
 DROP_IN = f"/etc/systemd/system/{UNIT}.d/sites.conf"
 HTTP_PORTS = (80, 443)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.apps.moves.layers.requests import COPY_INTO_LAYER
+from picluster.apps.moves.commands.layer_transfer import COPY_INTO_LAYER
 from picluster.inventory.images.known_images import find_known_image
 from picluster.runtime.layer_places import DISPOSABLE
 from picluster.services.files.system.container_side import LAYER_OPTION

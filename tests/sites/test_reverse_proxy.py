@@ -11,8 +11,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from picluster.controller.plan.address_probes import REACH_S
 from picluster.controller.plan.commands.provisioners import is_address_reachable
+from picluster.controller.plan.verification import REACH_S
 from picluster.core.model.inventory import FloatingAddress
 from picluster.sites.readiness import BUSY, LEAVING, READY
 from picluster.sites.system.front_door_drain import drain

@@ -7,14 +7,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.apps.commands.app_notes import find_new_warnings
+from picluster.apps.commands.app_notes import describe_notes_of_one_app, find_new_warnings
 from picluster.apps.commands.app_plan import check_answers, plan_app
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.commands.image_check import ImageCheck
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
-from picluster.apps.commands.shared_notes import describe_notes_of_one_app
 from picluster.apps.commands.shown_notes import record_shown_notes
 from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.docker_tools import has_only_tools

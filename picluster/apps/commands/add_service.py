@@ -9,7 +9,7 @@ from pathlib import Path
 
 from picluster.apps.commands.app_sizes import compute_reserved_bytes
 from picluster.apps.commands.first_backup import add_first_backup
-from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers
+from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers, settle_sites_address
 from picluster.apps.recipes.commands.catalogue import (
     find_service_recipe,
     load_available_recipes,
@@ -24,7 +24,6 @@ from picluster.apps.recipes.commands.files import (
     plan_recipe_secrets,
 )
 from picluster.apps.recipes.commands.keep_choice import choose_keep, describe_keep, find_ssd_nodes
-from picluster.apps.recipes.commands.sites_address import settle_sites_address
 from picluster.apps.recipes.question import NODES, PASSWORD, list_member_names
 from picluster.apps.recipes.recipe import (
     USUAL_KEEP,

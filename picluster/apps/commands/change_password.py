@@ -6,12 +6,11 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from picluster.apps.recipes.answer_forms import FORMS
 from picluster.apps.recipes.commands.answers import choose_new_password
 from picluster.apps.recipes.commands.catalogue import find_added_recipes
 from picluster.apps.recipes.commands.files import SALT_BYTES, create_secrets_and_files
 from picluster.apps.recipes.question import PASSWORD
-from picluster.apps.recipes.recipe import PLACEHOLDER, ServiceRecipe
+from picluster.apps.recipes.recipe import FORMS, PLACEHOLDER, ServiceRecipe
 from picluster.core.system.files import replace_file_without_backup
 from picluster.errors import PiclusterError
 from picluster.inventory.files import read_file

@@ -14,9 +14,8 @@ from picluster.apps.compose.draft import ConversionTarget
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.docker_tools import leave_out_tools
 from picluster.apps.mounts.disks import ASSUMED_ROOM_BYTES, Disk, PathSize, Storage
-from picluster.apps.mounts.local_projects import build_local_project, locate_local_source
+from picluster.apps.mounts.local_projects import build_local_project, list_placed_folders, locate_local_source
 from picluster.apps.mounts.old_folders import OldFolders
-from picluster.apps.mounts.placed_folders import list_placed_folders
 from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.apps.recipes.commands.keep_choice import measure_free_bytes
 from picluster.core.console.dialogue import ask_at_terminal, show_message

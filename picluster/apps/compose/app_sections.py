@@ -12,19 +12,19 @@ from typing import Any
 
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
-from picluster.apps.compose.file_servers import find_mount_point_clashes
+from picluster.apps.compose.mounts import find_mount_point_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside
 from picluster.apps.compose.saving_warnings import list_late_savings
 from picluster.apps.compose.site_ports import find_home_network, find_subnet, select_proxy_ports
 from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
-from picluster.apps.mounts.external_volumes import settle_shared_volumes
 from picluster.apps.mounts.folder_keys import (
     AppFolders,
     check_candidates,
     list_seeded_folders,
     narrow_candidates,
     read_folders,
+    settle_shared_volumes,
     warn_of_single_node_folders,
     warn_of_split_folders,
 )

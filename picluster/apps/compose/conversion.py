@@ -19,7 +19,7 @@ from picluster.apps.compose.draft import (
     Volume,
     join_name_parts,
 )
-from picluster.apps.compose.file_servers import choose_mount_point
+from picluster.apps.compose.mounts import choose_mount_point
 from picluster.apps.compose.network import (
     add_hosts,
     join_networks,

@@ -11,9 +11,8 @@ from urllib.parse import urlsplit
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
-from picluster.apps.compose.durations_and_modes import parse_compose_duration
 from picluster.apps.compose.environment import has_password, has_secret
-from picluster.apps.compose.section import Section
+from picluster.apps.compose.section import Section, parse_compose_duration
 from picluster.core.frozen import replace
 from picluster.core.model.services import Check, CheckKind
 from picluster.services.containers.image_facts import read_image_facts

@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from picluster.apps.build_keys import BUILDING_POLICIES, has_owner
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
-from picluster.apps.compose.durations_and_modes import parse_file_mode
 from picluster.apps.compose.environment import (
     FileValues,
     has_password,
@@ -25,7 +24,7 @@ from picluster.apps.compose.mounts import read_mounts
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
-from picluster.apps.compose.section import Reasons, Section
+from picluster.apps.compose.section import Reasons, Section, parse_file_mode
 from picluster.apps.compose.start_order import read_lifecycle
 from picluster.apps.labels import list_unread_labels
 from picluster.core.frozen import replace

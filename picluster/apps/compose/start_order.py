@@ -7,8 +7,7 @@ from collections.abc import Mapping
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
-from picluster.apps.compose.durations_and_modes import parse_compose_duration
-from picluster.apps.compose.section import Section
+from picluster.apps.compose.section import Section, parse_compose_duration
 from picluster.core.frozen import replace
 from picluster.core.model.services import STOP_S
 from picluster.inventory.images.known_images import ImageRole, find_known_image

@@ -7,15 +7,16 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from picluster.apps.compose.network import DOCKER_ADDRESS
-from picluster.apps.links.decisions import LinkDecision, LinkOutcome
-from picluster.apps.links.link_decisions import (
+from picluster.apps.links.decisions import (
+    LinkDecision,
+    LinkOutcome,
     collect_settings,
     decide_link_decision,
     find_old_links,
     is_link_preserved,
+    list_port_decisions,
 )
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
-from picluster.apps.links.port_decisions import list_port_decisions
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_first_few

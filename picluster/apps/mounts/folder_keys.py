@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import product
 from typing import Any
 
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
+from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.inventory.apps import AppSource, DataFolder, Weight, is_host_path
@@ -226,3 +228,28 @@ def warn_of_split_folders(table: Table, app: AppSource, earlier_apps: Sequence[A
             table.warn("compose", problem, fix)
             return None if other.folder == app.folder else (Weight.DOUBTFUL, f"{other.name} has different files in {place}")
     return None
+
+
+def settle_shared_volumes(apps: Sequence[AppSource]) -> list[AppSource]:
+    """Return the apps without `is_unexplained` on the folders that another app creates or explains. An app that is
+    migrated brings its data.
+
+    Docker refuses to start without an external volume, since something else has made it. Its files may be anywhere, as on a
+    NAS. The same goes for a folder of Docker's host that no app writes to.
+    """
+    explained = {
+        (folder.origin, folder.volume, folder.path)
+        for app in apps
+        for folder in app.data
+        if app.origin or not folder.is_unexplained
+    }
+
+    def settle(folder: DataFolder) -> DataFolder:
+        is_explained = (folder.origin, folder.volume, folder.path) in explained
+        if folder.is_unexplained and is_host_path(folder.origin):
+            is_explained = any(
+                volume == folder.volume and paths_overlap(f"/{path}", f"/{folder.path}") for _, volume, path in explained
+            )
+        return replace(folder, is_unexplained=False) if is_explained else folder
+
+    return [replace(app, data=tuple(map(settle, app.data))) for app in apps]

@@ -3,16 +3,43 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
 from picluster.apps.mounts.disks import PathSize, Storage, group_folders, guess_disk
-from picluster.apps.mounts.groups import form_groups
 from picluster.apps.moves.folder_matching import list_data_mounts, paths_overlap
 from picluster.apps.moves.projects import OldProject
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
+
+
+def form_groups(ports: Mapping[str, Collection[str]], ties: Iterable[Iterable[str]]) -> dict[str, list[str]]:
+    """Return the group of each project. Those of one tie are in one group, unless two of its members would need one port.
+
+    `ports` has the published ports of each project. The members of a group share one list, and keep that order.
+    """
+    groups = {project: {project} for project in ports}
+    taken = {project: set(numbers) for project, numbers in ports.items()}
+    for tie in ties:
+        firsts: list[str] = []
+        for project in tie:
+            if any(groups[first] is groups[project] for first in firsts):
+                continue
+            first = next((first for first in firsts if taken[first].isdisjoint(taken[project])), None)
+            if first is None:
+                firsts.append(project)
+                continue
+            joining = groups[project]
+            groups[first].update(joining)
+            taken[first].update(taken[project])
+            groups |= dict.fromkeys(joining, groups[first])
+            taken |= dict.fromkeys(joining, taken[first])
+    members: dict[int, list[str]] = {}
+    for project, group in groups.items():
+        members.setdefault(id(group), []).append(project)
+    return {project: members[id(group)] for project, group in groups.items()}
+
 
 FILE_SERVER = re.compile(r"nfs\d?|cifs|smb\w*|ceph|(?:fuse\.)?glusterfs|fuse\.(?:sshfs|rclone)")
 

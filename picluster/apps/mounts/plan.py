@@ -10,9 +10,16 @@ from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
 from picluster.apps.compose.mounts import DOCKER_SOCKETS, DOCKER_VOLUMES
 from picluster.apps.mounts.decisions import MountDecision, MountOutcome, warn_of_staying_folder
-from picluster.apps.mounts.local_projects import build_local_project, include_apps, locate_local_source
+from picluster.apps.mounts.local_projects import (
+    PlacedFolder,
+    build_local_project,
+    drop_separate_copies,
+    find_moved_projects,
+    include_apps,
+    list_placed_folders,
+    locate_local_source,
+)
 from picluster.apps.mounts.old_folders import OldFolders
-from picluster.apps.mounts.placed_folders import PlacedFolder, drop_separate_copies, find_moved_projects, list_placed_folders
 from picluster.apps.mounts.regrouping import Regrouping, find_enclosing_place
 from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.core.frozen import frozen_dataclass

@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from picluster.apps.mounts.placed_folders import PlacedFolder
+from picluster.apps.mounts.local_projects import PlacedFolder
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import AppSource, apps_of

@@ -12,10 +12,16 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.apps.migrations import STAND_INS
-from picluster.apps.moves.command_wrappers import count_wrapping_words
 from picluster.apps.moves.crontabs import LOG_REDIRECTION, OWN_SCRIPT, HostFile
 from picluster.apps.moves.projects import MOVED_NETWORK, OldContainer, OldProject
-from picluster.apps.moves.shell_lines import CRONTAB_KINDS, UNKNOWN, ShellCommand, ShellLine, list_shell_lines
+from picluster.apps.moves.shell_lines import (
+    CRONTAB_KINDS,
+    UNKNOWN,
+    ShellCommand,
+    ShellLine,
+    count_wrapping_words,
+    list_shell_lines,
+)
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.texts.amounts import join_with_and

@@ -16,25 +16,65 @@ inventory.
     [secrets]
     "app-users" = "home:{password:mosquitto}"     written among the cluster's secrets
 
-In the texts `{address}` stands for the answer, `{address:FORM}` for another form of it (`answer_forms.py`). A line with an
+In the texts `{address}` stands for the answer, `{address:FORM}` for another form of it (`FORMS`). A line with an
 answer of several addresses is repeated for each of them. `FACTS` has what a text may name without a question.
 Variables of shells and units, such as `${PORT}`, stay as they are, unless a question has that name.
 """
 
 from __future__ import annotations
 
+import base64
+import hashlib
+import ipaddress
+import json
 import re
 import tomllib
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import asdict, field, replace
 
-from picluster.apps.recipes.answer_forms import FORMS
 from picluster.apps.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory.loader import load
 from picluster.inventory.value_reader import quote_value, suggest_option
+
+ITERATIONS = 10_000
+"""The rounds of PBKDF2; `mosquitto_passwd` has 101. More protect a short password better; the broker computes them at each
+login, for a few milliseconds on a Pi."""
+
+
+def hash_mosquitto_password(password: str, salt: bytes, iterations: int = ITERATIONS) -> str:
+    """Hash a password as `mosquitto_passwd` does: type 7 (PBKDF2 with SHA-512), iterations, salt and hash.
+
+    See man 1 mosquitto_passwd.
+    """
+    digest = hashlib.pbkdf2_hmac("sha512", password.encode(), salt, iterations)
+    return f"$7${iterations}${base64.b64encode(salt).decode()}${base64.b64encode(digest).decode()}"
+
+
+def format_subnet_match(address: str) -> str:
+    """Return an nftables match for senders in the /24, or for IPv6 the /64, of this address."""
+    if ":" in address:
+        return f"ip6 saddr {ipaddress.ip_network(f'{address}/64', strict=False)}"
+    return f"ip saddr {ipaddress.ip_network(f'{address}/24', strict=False)}"
+
+
+FORMS: Mapping[str, Callable[[str, bytes], str]] = {
+    "list": lambda answer, _: json.dumps(answer.replace(",", " ").split()),
+    "commas": lambda answer, _: ",".join(answer.replace(",", " ").split()),
+    "semicolons": lambda answer, _: ";".join(answer.replace(",", " ").split()),
+    "quoted": lambda answer, _: json.dumps(answer),
+    "neighbours": lambda answer, _: format_subnet_match(answer),
+    "host": lambda answer, _: f"[{answer}]" if ":" in answer else answer,
+    "version": lambda answer, _: "6" if ":" in answer else "4",
+    "mosquitto": hash_mosquitto_password,
+    "token": lambda answer, _: base64.b32encode(hashlib.sha256(answer.encode()).digest()[:15]).decode().lower(),
+    "wireguard": lambda answer, _: base64.b64encode(hashlib.sha256(answer.encode()).digest()).decode(),
+}
+"""The functions that turn an answer and a salt into text, by the form's name. `list` gives a list of TOML, and `quoted` a
+string of YAML, TOML and JSON."""
+
 
 RANDOM_KEY = "random_key"
 USUAL_KEEP = "usual_keep"

@@ -6,7 +6,7 @@
     drop           new
 
 Two keys do not show which one is new. So a comment in the file records the stage, and reaches the nodes with it.
-`picluster.failover.wire.keys` has the file's format, and `picluster.controller.cluster.key_rotation` pushes it to all nodes.
+`picluster.failover.wire.keys` has the file's format, and `commands/cluster_key.py` pushes it to all nodes.
 """
 
 from __future__ import annotations

@@ -21,23 +21,21 @@ from pathlib import Path
 from typing import Any
 
 from picluster.controller.setup.draft import Draft, NewNode, render_inventory
-from picluster.controller.setup.proposal import (
-    list_address_candidates,
-    propose_draft,
-    replace_floating_address,
-    scan_until_stable,
-    select_fresh_pis,
-)
 from picluster.controller.setup.questions import (
     SetupQuestion,
     fit_nodes_to_count,
+    list_address_candidates,
     list_answer_problems,
     list_open_questions,
     make_numbered_nodes,
     parse_address_answer,
     parse_node_answer,
+    propose_draft,
+    replace_floating_address,
     replace_members,
     replace_witnesses,
+    scan_until_stable,
+    select_fresh_pis,
 )
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message
@@ -157,9 +155,9 @@ def run(options: NewOptions) -> int:
 
 def offer_test_page(path: Path, text: str) -> str:
     """Ask whether to add the recipe `hello`. If so, write its files, and return the inventory's text with its sections."""
+    from picluster.apps.recipes.commands.answers import settle_sites_address  # noqa: PLC0415  as above
     from picluster.apps.recipes.commands.catalogue import load_bundled_recipes  # noqa: PLC0415  only a person is asked
     from picluster.apps.recipes.commands.files import create_secrets_and_files, plan_recipe_files  # noqa: PLC0415  as above
-    from picluster.apps.recipes.commands.sites_address import settle_sites_address  # noqa: PLC0415  as above
     from picluster.apps.recipes.recipe import append_recipe_sections  # noqa: PLC0415  as above
 
     answer = ask_at_terminal("Add a test page that shows which Pi answers? [Y/n] ", secret=False)

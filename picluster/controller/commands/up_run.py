@@ -9,11 +9,10 @@ from picluster.apps.commands.shown_notes import list_new_notes, record_shown_not
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.controller.plan.commands.backup_history import record_history
-from picluster.controller.plan.commands.backup_offer import offer_backup
 from picluster.controller.plan.commands.installed_services import keep_other_apps
+from picluster.controller.plan.commands.offers import offer_backup, offer_passwordless_sudo
 from picluster.controller.plan.commands.plan_consent import confirm_plan, list_unconfirmed_older_images
 from picluster.controller.plan.commands.provisioners import ProvisionerFactory
-from picluster.controller.plan.commands.sudo_offer import offer_passwordless_sudo
 from picluster.controller.plan.commands.up_output import UpOutput
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.new_apps import find_new_apps

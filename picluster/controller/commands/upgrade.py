@@ -28,7 +28,7 @@ from picluster.controller.commands.up_run import PlannedRound, UpRun
 from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.requests import GetHoldings
-from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
+from picluster.controller.plan.commands.installed_services import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.report import Report, State

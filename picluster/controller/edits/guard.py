@@ -38,7 +38,7 @@ from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edi
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
 from picluster.controller.edits.volume_users import list_installed_users
 from picluster.controller.migrations import fit_to_installed
-from picluster.controller.protection.edit_costs import describe_edit_costs, find_backup_move
+from picluster.controller.protection_costs import describe_edit_costs, find_backup_move
 from picluster.core.app_marks import AppPlace
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode

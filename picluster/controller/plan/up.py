@@ -26,7 +26,6 @@ from picluster.agent.install.agent import INVENTORY
 from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.guard import REFUSED, EditGuard
 from picluster.controller.edits.holdings import FirstStart
-from picluster.controller.plan.address_probes import Reach
 from picluster.controller.plan.node_planner import NodePlanning
 from picluster.controller.plan.node_results import (
     add_apply_outcome,
@@ -38,7 +37,7 @@ from picluster.controller.plan.node_results import (
     subtract_skipped_changes,
 )
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.plan.verification import SETTLING_S, Verification
+from picluster.controller.plan.verification import SETTLING_S, Reach, Verification
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service

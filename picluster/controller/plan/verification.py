@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -12,17 +12,17 @@ from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, build_agent_report, sees_all_well
 from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import RestartService
-from picluster.controller.plan.address_probes import Reach, find_silent_addresses
-from picluster.controller.plan.app_addresses import describe_app_addresses
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
-from picluster.core.model.inventory import Node
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.services import Service, ServiceState
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.model.vitals import CompanionStatus
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.app_table import AppRow, build_app_row
+from picluster.core.texts.links import find_app_link
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ControlError
 from picluster.lights.boards import wiring_of
@@ -36,11 +36,21 @@ from picluster.services.health.readiness_wait import (
     fetch_last_lines,
     wait_until_services_answer,
 )
+from picluster.services.old_addresses.ports import is_only_passed_on
 from picluster.services.rehearsals.waiting import format_takeover_lines, list_takeovers, wait_for_rehearsals
 from picluster.services.updates.requests import IsAtWork
 from picluster.services.updates.rollout import ANSWER_S
 from picluster.sites.acme.waiting import wait_for_public_certificates
 from picluster.sites.name_report import describe_site_links, list_name_warnings
+
+QUICK_S = 0.3
+REACH_S = 8.0
+"""How long a floating address may take to answer. A reverse proxy that has just stopped keeps new connections waiting for 4
+s, and TCP may not try again before the seventh second."""
+
+Reach = Callable[[FloatingAddress, int, float], bool]
+"""Whether the address accepts or refuses this machine's connection to this TCP port, within so many seconds."""
+
 
 SETTLING_S = 1.0
 RECORDS_S = 60.0
@@ -300,3 +310,41 @@ class Verification:
     def _node_named(self, name: str) -> Node:
         """Return the inventory's node with this name."""
         return next(node for node in self._inventory.nodes if node.name == name)
+
+
+def find_silent_addresses(inventory: Inventory, holders: Mapping[str, Node], reach: Reach) -> Iterator[FloatingAddress]:
+    """`holders` are by the names of their addresses.
+
+    A firewall may leave only SSH open. But sshd locks out a client that keeps connecting without a login (man 5 sshd_config,
+    PerSourcePenalties), so behind a firewall one answer counts for all addresses of a holder's interface.
+    """
+    behind_firewall: set[tuple[str, str]] = set()
+    for floating in inventory.configuration.addresses:
+        holder = holders.get(floating.name)
+        if holder is None:
+            continue
+        link = (holder.name, floating.interface)
+        if is_only_passed_on(inventory, floating):  # also its SSH port
+            if not reach(floating, holder.port, REACH_S):
+                yield floating
+        elif link not in behind_firewall and not reach(floating, holder.port, QUICK_S):
+            if not reach(floating, holder.access.port, REACH_S):
+                yield floating
+            elif not reach(floating, holder.port, QUICK_S):  # the first try may have waited for ARP
+                behind_firewall.add(link)
+
+
+def describe_app_addresses(snapshot: ClusterSnapshot, services: Sequence[Service], updated: Sequence[str]) -> Iterator[str]:
+    """Yield a line for each app of the `updated` services that clients can reach. The reverse proxy is no such app."""
+    addresses = {floating.name: floating.address for floating in snapshot.addresses}
+    for app in dict.fromkeys(service.app_name for service in services if service.name in updated and not service.answers_at):
+        parts = (service for service in services if service.app_name == app and service.address in addresses)
+        open_ports = (
+            _join_port(addresses[part.address or ""], port.number) for part in parts for port in part.ports if not port.at
+        )
+        if address := find_app_link(snapshot, app) or next(open_ports, ""):
+            yield f"{app} is at {address}"
+
+
+def _join_port(address: str, port: int) -> str:
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"

@@ -26,7 +26,7 @@ from picluster.sites.acme.settings import (
     list_certificate_names,
     name_credentials_file,
 )
-from picluster.sites.certificates.domains import private_domain_of
+from picluster.sites.settings import private_domain_of
 
 EXAMPLE = "example.org"
 PORT_STEP = 4

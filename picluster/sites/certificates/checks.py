@@ -8,7 +8,6 @@ from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import Finding, bad, good, unknown, warning
 from picluster.sites.acme.rules.notes import CERTIFICATE_LOGS_COMMAND, get_certificate_notes
-from picluster.sites.certificates.domains import private_domain_of
 from picluster.sites.certificates.renewal import (
     Certificate,
     CertificateSnapshot,
@@ -18,6 +17,7 @@ from picluster.sites.certificates.renewal import (
     explain_why_not_issuable,
     format_utc_date,
 )
+from picluster.sites.settings import private_domain_of
 
 ROOT_WARNING_S = 365 * 86_400
 """The owner is warned this long before a root certificate expires, since a new one has to get to every device."""

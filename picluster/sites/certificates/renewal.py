@@ -15,7 +15,7 @@ from enum import Enum
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
-from picluster.sites.certificates.domains import PRIVATE_DOMAINS, private_domain_of
+from picluster.sites.settings import PRIVATE_DOMAINS, private_domain_of
 
 RENEWED_AT = 1 / 3
 """Share of a certificate's time that is left when it is renewed."""

@@ -24,8 +24,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
 from picluster.sites.acme.rules.notes import CERTIFICATE_LOGS_COMMAND
-from picluster.sites.certificates.devices import INSTALLATION_GUIDES
-from picluster.sites.certificates.page import name_root_file
+from picluster.sites.certificates.page import INSTALLATION_GUIDES, name_root_file
 from picluster.sites.certificates.renewal import (
     Certificate,
     CertificateSnapshot,

@@ -42,7 +42,7 @@ def collect_certificates(inventory_path: Path, inventory: Inventory) -> Certific
 
     Raises PiclusterError.
     """
-    from picluster.sites.system.served_certificates import fetch_served_certificates  # noqa: PLC0415  as above
+    from picluster.sites.system.site_certificates import fetch_served_certificates  # noqa: PLC0415  as above
 
     stored_sites = _list_sites_with_stored_certificate(inventory_path, inventory)
     store = open_site_certificates(inventory_path, inventory).read_snapshot(stored_sites)

@@ -5,10 +5,14 @@ sites/photos.home.pem     the private key, certificate and chain of one site, as
 root-certificates/        what the reverse proxy hands out, so that devices get the root certificates
 
 `refresh` makes and renews them. It is called before the secrets are read.
+
+`fetch_served_certificates` tells which of them the reverse proxy shows to visitors.
 """
 
 from __future__ import annotations
 
+import socket
+import ssl
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -16,16 +20,20 @@ from pathlib import Path
 from picluster.core.portable.permissions import require_private
 from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.errors import PiclusterError
-from picluster.sites.certificates.domains import PRIVATE_DOMAINS, private_domain_of
 from picluster.sites.certificates.page import PAGE, SERVED, list_served_files, name_root_file, render_install_page
 from picluster.sites.certificates.renewal import Certificate, CertificateSnapshot, RootCertificate, plan_certificate_renewal
+from picluster.sites.settings import HTTP_PORTS, PRIVATE_DOMAINS, private_domain_of
 from picluster.sites.system.certificate_authority import (
     extract_root_certificate,
     issue_site_certificate,
     make_authority,
+    parse_served_certificate,
     read_certificate,
     read_root,
 )
+
+ANSWER_S = 5.0
+
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
@@ -155,3 +163,28 @@ def _read_private_file(path: Path) -> bytes | None:
         return None
     except OSError as error:
         raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error
+
+
+def fetch_served_certificates(address: str, sites: Sequence[str], port: int = HTTP_PORTS[1]) -> dict[str, Certificate | str]:
+    """Connect to the reverse proxy by TLS, and return the certificate that it shows for each site.
+
+    A site without one has an empty string, and the reason if the proxy does not answer. Nothing is verified, so that an
+    expired certificate can be shown. `sites` are host names, each of which is asked for in a connection of its own. Once the
+    proxy does not answer, the rest are not tried.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    served: dict[str, Certificate | str] = {}
+    for site in sites:
+        try:
+            with (
+                socket.create_connection((address, port), ANSWER_S) as connection,
+                context.wrap_socket(connection, server_hostname=site) as tls_connection,
+            ):
+                served[site] = parse_served_certificate(tls_connection.getpeercert(binary_form=True) or b"")
+        except (ssl.SSLError, ValueError):
+            served[site] = ""
+        except OSError:
+            return {name: served.get(name, f"the reverse proxy is not responding at {address}") for name in sites}
+    return served

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.apps.commands.first_backup import GIGABYTE, choose_backup_node
 from picluster.cli.main import main
-from picluster.controller.plan.commands.backup_offer import offer_backup
+from picluster.controller.plan.commands.offers import offer_backup
 from picluster.inventory import load
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.loader import list_inventory_warnings
@@ -100,7 +100,7 @@ def test_the_choice_of_the_pi(text, free_gb, node):
 
 OFFER = """
 from pathlib import Path
-from picluster.controller.plan.commands.backup_offer import offer_backup
+from picluster.controller.plan.commands.offers import offer_backup
 from picluster.inventory.files import read_for_nodes
 for _ in range(2):
     print("edited:", offer_backup(Path("home.toml"), read_for_nodes(Path("home.toml"))[0], may_ask=True))

@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.apps.compose.draft import ConversionTarget
-from picluster.apps.compose.durations_and_modes import parse_compose_duration, parse_file_mode
+from picluster.apps.compose.section import parse_compose_duration, parse_file_mode
 from picluster.errors import InventoryError
 from tests.apps.compose.folder import converted, inventory_of, written_keys
 from tests.support.tables import cases

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.apps.links import link_decisions
+from picluster.apps.links import decisions
 from picluster.apps.links.plan import plan_links
 from picluster.apps.links.system import machine_search
 from picluster.apps.moves.projects import OldContainer, OldMount, OldNetwork, OldProject
@@ -26,7 +26,7 @@ BROKER = "mqtt: {image: a, networks: [proxy], ports: ['1883:1883']}"
 
 @pytest.fixture(autouse=True)
 def _search_temporary_folders(monkeypatch):
-    for module in (machine_search, link_decisions):
+    for module in (machine_search, decisions):
         monkeypatch.setattr(module, "SYSTEM_PATH", re.compile("/"))
 
 

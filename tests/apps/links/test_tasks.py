@@ -7,7 +7,7 @@ import pytest
 
 from picluster.apps.links.system.own_files import read_own_files
 from picluster.apps.links.tasks import describe_tasks_after_export, describe_tasks_after_move
-from picluster.apps.moves.commands import address_offer
+from picluster.apps.moves.commands import address_questions
 from picluster.inventory import load
 from picluster.inventory.files import read_inventory
 from tests.services.links.homes import OLD, write_home
@@ -72,8 +72,8 @@ def test_an_export_names_the_files_that_have_the_apps_address(home):
 def test_only_a_typed_yes_lets_the_address_float(home, monkeypatch, asks, manager, answer, floats):
     text = home.read_text()
     proposal = SimpleNamespace(text=text, inventory=load(text, str(home)), has_sites=False)
-    monkeypatch.setattr(address_offer, "find_free_floating_address", lambda _inventory: "192.168.1.249")
-    monkeypatch.setattr(address_offer, "confirm", lambda _question, yes: yes or answer)
+    monkeypatch.setattr(address_questions, "find_free_floating_address", lambda _inventory: "192.168.1.249")
+    monkeypatch.setattr(address_questions, "confirm", lambda _question, yes: yes or answer)
     host = SimpleNamespace(node="pi1", run_script=lambda _script: manager)
-    keys = tomllib.loads(address_offer.offer_floating(proposal, host, ADDRESS, asks=asks))["nodes"]["pi1"]
+    keys = tomllib.loads(address_questions.offer_floating(proposal, host, ADDRESS, asks=asks))["nodes"]["pi1"]
     assert keys == {"address": ADDRESS, **({"new_address": "192.168.1.249"} if floats else {})}

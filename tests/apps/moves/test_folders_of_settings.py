@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.apps.moves.commands.replaced_folders import describe_replaced_files
-from picluster.apps.moves.commands.transfer import plan_copies
+from picluster.apps.moves.commands.transfer import describe_replaced_files, plan_copies
 from picluster.inventory.files import read_inventory
 from picluster.runtime.system.mounts.seeds import apply_seed
 from picluster.services.mounted_folders.local_folders import MOST_PACKED_BYTES, NOT_BROUGHT

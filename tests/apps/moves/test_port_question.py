@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.apps.links.old_machine import OldMachine
-from picluster.apps.moves.commands import port_question
+from picluster.apps.moves.commands import address_questions
 from picluster.apps.moves.commands.survey import FolderSurvey
 from picluster.apps.moves.old_firewall import SEPARATOR
 from picluster.core.model.containers import Port
@@ -40,12 +40,12 @@ def add(tmp_path, monkeypatch):
             return listing
 
         typed = list(answers)
-        monkeypatch.setattr(port_question, "ask_at_terminal", lambda _question, **_: typed.pop(0))
+        monkeypatch.setattr(address_questions, "ask_at_terminal", lambda _question, **_: typed.pop(0))
         text = path.read_text()
         added = [SimpleNamespace(name=name) for name in apps]
         proposal = SimpleNamespace(text=text, inventory=load(text, str(path)), apps=added, has_sites=sites)
         host = SimpleNamespace(name="pi1", run_script=list_rules)
-        path.write_text(port_question.list_forwarded_ports(proposal, host, machine, asks=bool(answers)))
+        path.write_text(address_questions.list_forwarded_ports(proposal, host, machine, asks=bool(answers)))
         assert not typed
         load(path.read_text(), str(path))
         return tomllib.loads(path.read_text())["old_addresses"][ADDRESS]["ports"]
@@ -91,5 +91,5 @@ def test_the_ports_of_a_proxy_are_listed_if_sites_replace_its_routes(tmp_path, l
     assert [app.name for app in proposal.apps] == ["wiki"]
     proxy = SimpleNamespace(containers=[SimpleNamespace(ports=(Port(80, 80), Port(443, 443)))])
     host = SimpleNamespace(name="pi1", run_script=lambda _script: "")
-    text = port_question.list_forwarded_ports(proposal, host, OldMachine("pi1", ADDRESS, [proxy]), asks=False)
+    text = address_questions.list_forwarded_ports(proposal, host, OldMachine("pi1", ADDRESS, [proxy]), asks=False)
     assert list(tomllib.loads(text).get("old_addresses", {}).get(ADDRESS, {}).get("ports", ())) == ports

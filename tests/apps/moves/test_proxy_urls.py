@@ -3,8 +3,8 @@
 import pytest
 
 from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
+from picluster.apps.moves.old_routes import find_proxy_urls
 from picluster.apps.moves.projects import parse_docker_projects
-from picluster.apps.moves.proxy_urls import find_proxy_urls
 from picluster.inventory.app_parts import AppUrls
 from picluster.inventory.files import read_inventory
 from tests.apps.compose.test_apps import Desk

@@ -6,9 +6,9 @@ Each step can fail, be interrupted or be killed, before or after its effect. Cli
 from dataclasses import replace
 from functools import wraps
 
+from picluster.apps.moves.commands.docker_side import find_states_before_stop, format_stop_note
 from picluster.apps.moves.projects import OldContainer
 from picluster.apps.moves.sequence import Export, MoveIn
-from picluster.apps.moves.stop_notes import find_states_before_stop, format_stop_note
 from picluster.controller.edits.holdings import EditSituation, Holdings
 from picluster.controller.edits.moved_apps import judge_origins, list_apps_to_await
 from picluster.core.app_marks import AppMark, AppPlace, find_absence

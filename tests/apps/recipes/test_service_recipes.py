@@ -19,10 +19,9 @@ from pathlib import Path
 import pytest
 
 import picluster
-from picluster.apps.recipes.answer_forms import FORMS, hash_mosquitto_password
 from picluster.apps.recipes.commands.catalogue import load_bundled_recipes
 from picluster.apps.recipes.question import KINDS
-from picluster.apps.recipes.recipe import FACTS
+from picluster.apps.recipes.recipe import FACTS, FORMS, hash_mosquitto_password
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 from picluster.provision.secrets import Secrets

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from picluster.controller.cluster.ansible import (
+from picluster.controller.commands.inventory import (
     AnsibleSshSettings,
     build_ansible_inventory,
     build_host_variables,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from picluster.controller.cluster.commands.cluster_key import KeyFile, KeyRotation
 from picluster.controller.cluster.config_push import ConfigPusher
 from picluster.controller.cluster.key_file import COMMENT_BY_STEP, RotationStage, read_rotation_stage
-from picluster.controller.cluster.key_rotation import KeyFile, KeyRotation
 from picluster.errors import ProvisionError
 from picluster.inventory import load
 from tests.controller.agents import KEY, KEY_FILE, Agents, written

@@ -13,8 +13,8 @@ import pytest
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.edits.findings import RefusalCode
 from picluster.controller.edits.verdict import find_service_needing_up
-from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.report_text import suggest_next_commands
 from picluster.errors import ControlError, ProvisionError
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.remote.commands import CommandFailed

@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.controller.plan.address_probes import find_silent_addresses
+from picluster.controller.plan.verification import find_silent_addresses
 from tests.controller.shells import inventory_of
 
 SSH = 22

@@ -1,6 +1,6 @@
 from dataclasses import replace
 
-from picluster.controller.plan.app_addresses import describe_app_addresses
+from picluster.controller.plan.verification import describe_app_addresses
 from picluster.core.local_names import LocalName
 from picluster.core.model.containers import Port
 from picluster.core.model.services import RunMode, Service

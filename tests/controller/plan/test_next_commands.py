@@ -5,8 +5,8 @@ import shlex
 from pathlib import Path
 
 from picluster.controller.commands.up import UpOptions
-from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.report_text import suggest_next_commands
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.services import FIXES
 from picluster.core.console.parser import parse_options

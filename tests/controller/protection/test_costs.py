@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from picluster.controller.protection.costs import advise_on_voters, describe_costs, list_costs
+from picluster.controller.protection_costs import advise_on_voters, describe_costs, list_costs
 from picluster.inventory import load
 
 

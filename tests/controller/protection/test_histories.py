@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from picluster.controller.protection.costs import CostCode, describe_costs, list_costs
+from picluster.controller.protection_costs import CostCode, describe_costs, list_costs
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from tests.support.seeds import seeds

@@ -10,14 +10,14 @@ import pytest
 from picluster.cli.command_line import parse_line
 from picluster.controller.commands.new import apply_command_line_answers, format_proposal_as_options
 from picluster.controller.setup.draft import Draft, NewAddress, NewNode, render_inventory, split_name_and_value
-from picluster.controller.setup.proposal import (
+from picluster.controller.setup.questions import (
     list_address_candidates,
+    list_open_questions,
     propose_draft,
     propose_nodes,
     replace_floating_address,
     select_fresh_pis,
 )
-from picluster.controller.setup.questions import list_open_questions
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.local_network import MdnsService, Neighbour, Uplink, suggest_floating_addresses
 from picluster.discovery.scan.hosts import Host, merge_into_hosts

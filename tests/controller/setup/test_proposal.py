@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.controller.setup.proposal import MAX_SCANS, propose_draft, scan_until_stable
+from picluster.controller.setup.questions import MAX_SCANS, propose_draft, scan_until_stable
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, Host
 
 

@@ -8,7 +8,7 @@ from itertools import product
 
 import pytest
 
-from picluster.controller.setup.proposal import select_fresh_pis
+from picluster.controller.setup.questions import select_fresh_pis
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.local_network import Echo, MdnsReception, MdnsService, Neighbour
 from picluster.discovery.commands.discover import evaluate_scan

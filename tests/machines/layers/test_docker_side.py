@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from picluster.apps.moves.commands.export_preparation import prepare_docker
+from picluster.apps.moves.commands.delivery import prepare_docker
 from picluster.apps.moves.listings import UNPACK
 from picluster.apps.moves.system.old_layers import copy_into_container, find_upper_directory, read_layer_archive
 from picluster.inventory.apps import apps_of

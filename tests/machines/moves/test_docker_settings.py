@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from picluster.apps.moves.commands.compose_fetching import FileFetcher
+from picluster.apps.moves.commands.delivery import choose_export_folder, prepare_docker
 from picluster.apps.moves.commands.docker_survey import DockerSurvey
-from picluster.apps.moves.commands.export_preparation import choose_export_folder, prepare_docker
 from picluster.apps.moves.commands.image_pinning import pin_images
 from picluster.apps.moves.commands.processors import check_processors
 from picluster.apps.moves.commands.settings_check import check_settings

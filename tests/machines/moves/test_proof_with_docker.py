@@ -13,9 +13,8 @@ from functools import partial
 
 import pytest
 
+from picluster.apps.moves.commands.move_proof import Proof, observe_docker
 from picluster.apps.moves.listings import EXPORT_PREFIX
-from picluster.apps.moves.proof.commands.container_observers import observe_docker
-from picluster.apps.moves.proof.commands.move_proof import Proof
 from picluster.apps.moves.proof.observation import Endpoint, Part, Unknown
 from picluster.apps.moves.proof.observation_script import SAMPLE_FILES, Search
 from picluster.apps.moves.system.docker_host import DockerHost

@@ -15,7 +15,7 @@ from picluster.failover.system.gate import Gate, Moment
 from picluster.provision.software.standalone import build_standalone_program
 from picluster.services.firewall.install import SAVED_RULES_PROGRAM
 from picluster.services.firewall.saved_rules import disable_generated_rules
-from picluster.sites.system.new_connections import ignore_new_connections
+from picluster.sites.system.front_door_drain import ignore_new_connections
 from tests.failover.system.scene import FLOATING
 from tests.patience import until
 from tests.services.firewall.house import House, format_app

@@ -18,7 +18,7 @@ from picluster.sites.acme.daemon.entry import answer_peer, create_renewers
 from picluster.sites.acme.daemon.renewer import EXCHANGE_S, RenewalView
 from picluster.sites.acme.settings import ACME_DIRECTORY, PEER_KEY, SERVICE, SETTINGS_FILE, Settings
 from picluster.sites.acme.system.certificate_store import CertificateStore
-from picluster.sites.system.served_certificates import fetch_served_certificates
+from picluster.sites.system.site_certificates import fetch_served_certificates
 from picluster.volumes.system.certificate import make_certificate
 from picluster.volumes.system.replication_channel import ReplicationServer
 from tests.sites.public import DOMAIN, authority

@@ -11,8 +11,7 @@ from picluster.core.system.files import create_file
 from picluster.failover.wire import Keyring
 from picluster.provision.secrets import make_secrets
 from picluster.provision.ssh.keys import make_key_pair
-from picluster.sites.certificates.devices import INSTALLATION_GUIDES
-from picluster.sites.certificates.page import PAGE, SERVED, list_served_files
+from picluster.sites.certificates.page import INSTALLATION_GUIDES, PAGE, SERVED, list_served_files
 from picluster.sites.system.site_certificates import SiteCertificates
 
 

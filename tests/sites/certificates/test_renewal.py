@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from picluster.errors import PiclusterError
-from picluster.sites.certificates.domains import private_domain_of
 from picluster.sites.certificates.renewal import (
     Certificate,
     CertificateSnapshot,
@@ -14,6 +13,7 @@ from picluster.sites.certificates.renewal import (
     RootCertificate,
     plan_certificate_renewal,
 )
+from picluster.sites.settings import private_domain_of
 
 DAY_S = 86_400.0
 NOW_S = 2e9

@@ -28,8 +28,7 @@ from picluster.apps.moves.commands.settings_check import (
 )
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.settings.comparison import DockerFacts
-from picluster.apps.moves.settings.compose_text import format_compose_text
-from picluster.apps.moves.settings.corrections import Correction
+from picluster.apps.moves.settings.corrections import Correction, format_compose_text
 from picluster.apps.moves.settings.docker_services import IMAGE_ID, convert_project
 from picluster.apps.moves.settings.lost_variables import infer_variables
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost

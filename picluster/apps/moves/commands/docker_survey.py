@@ -16,13 +16,12 @@ from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
 from picluster.apps.links.plan import plan_links
 from picluster.apps.links.system.machine_search import search_machine
+from picluster.apps.mounts.disks import PathSize
 from picluster.apps.mounts.old_folders import OldFolders
-from picluster.apps.moves.commands.address_offer import offer_floating
+from picluster.apps.moves.commands.address_questions import list_forwarded_ports, offer_floating
 from picluster.apps.moves.commands.compose_fetching import FileFetcher, OldFiles
-from picluster.apps.moves.commands.folder_sizes import survey_folders
 from picluster.apps.moves.commands.leftovers import describe_coming_leftovers
 from picluster.apps.moves.commands.old_proxy import find_machine_address
-from picluster.apps.moves.commands.port_question import list_forwarded_ports
 from picluster.apps.moves.commands.processors import (
     guess_architecture,
     list_parts_with_own_images,
@@ -31,18 +30,25 @@ from picluster.apps.moves.commands.processors import (
 )
 from picluster.apps.moves.commands.settings_check import digest_settings, locate_settings_record
 from picluster.apps.moves.commands.survey import Proposal, Survey
+from picluster.apps.moves.commands.transfer import resolve_paths
 from picluster.apps.moves.crontabs import offer_timers
 from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines
-from picluster.apps.moves.old_routes import read_old_routes
+from picluster.apps.moves.old_routes import find_proxy_urls, read_old_routes
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.proxy_urls import find_proxy_urls
-from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.docker_host import DockerHost, read_mount_points
 from picluster.apps.moves.system.old_scripts import read_host_files
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.services.containers.limits import parse_megabytes
 from picluster.services.links.machine_ports import describe_localhost
+
+MEASURE_PATHS = r"""for path; do
+    kind=folder; [ ! -f "$path" ] || kind=file
+    stored=$(du -sB1 "$path" 2>/dev/null); full=$(du -sb "$path" 2>/dev/null)
+    echo "$kind 0${stored%%[!0-9]*} 0${full%%[!0-9]*}"
+done"""
+
 
 PRINT_MEMORY_USE = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
 
@@ -222,3 +228,22 @@ def _read_container_file(host: DockerHost, project: OldProject, part: str, path:
     with suppress(PiclusterError):
         return b"".join(host.read_files(container.id, path).values()).decode(errors="replace") if container else ""
     return ""
+
+
+def survey_folders(host: DockerHost, projects: Sequence[OldProject], selected: Sequence[OldProject]) -> OldFolders:
+    """Return the folders that the host's containers mount, with sizes for those of the selected projects.
+
+    Raises PiclusterError.
+    """
+    selected_names = frozenset(project.name for project in selected)
+    folders = OldFolders(
+        host.name, host.node, projects, resolve_paths(host, projects), read_mount_points(host), moving=selected_names
+    )
+    paths = sorted(
+        {use.path for use in folders.uses if use.project in selected_names and not folders.is_on_file_server(use.path)}
+    )
+    measures = {}
+    for path, line in zip(paths, host.run_script(MEASURE_PATHS, *paths).splitlines(), strict=True):
+        kind, stored_bytes, full_bytes = line.split()
+        measures[path] = PathSize(kind == "file", min(int(stored_bytes), int(full_bytes)), int(full_bytes))
+    return replace(folders, measures=measures)

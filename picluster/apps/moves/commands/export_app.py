@@ -16,8 +16,7 @@ from picluster.apps.links.system.own_files import read_own_files
 from picluster.apps.links.tasks import describe_tasks_after_export
 from picluster.apps.migrations import may_be_exported_without_mark
 from picluster.apps.moves.commands.consent import AcceptDifferencesOption, Consent
-from picluster.apps.moves.commands.delivery import DockerDelivery
-from picluster.apps.moves.commands.export_preparation import choose_export_folder
+from picluster.apps.moves.commands.delivery import DockerDelivery, choose_export_folder
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
 from picluster.apps.moves.commands.leftovers import restore_commented_lines
 from picluster.apps.moves.commands.moving_group import MovingGroup

@@ -15,8 +15,13 @@ from dataclasses import replace
 from picluster.apps.moves.folder_matching import FolderPair
 from picluster.apps.moves.listings import COARSEST_TIME_S, EXPORT_PREFIX, UNPACK, Listing, check_copy, count_stored_bytes
 from picluster.apps.moves.requests import ListFolder, PackFolder
-from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.apps.moves.system.old_paths import list_names, list_tree, read_mount_points, search_cluster_files
+from picluster.apps.moves.system.docker_host import (
+    DockerHost,
+    list_names,
+    list_tree,
+    read_mount_points,
+    search_cluster_files,
+)
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_progress
 from picluster.core.frozen import frozen_dataclass

@@ -10,11 +10,11 @@ from functools import cached_property
 from pathlib import Path
 
 from picluster.apps.moves.commands.docker_side import DockerSide, require_docker_project
+from picluster.apps.moves.commands.move_proof import MoveProof
 from picluster.apps.moves.commands.old_proxy import GroupMember, OldProxy
 from picluster.apps.moves.commands.pi_side import PiSide
-from picluster.apps.moves.commands.replaced_folders import describe_replaced_files
-from picluster.apps.moves.proof.commands.move_proof import MoveProof
-from picluster.apps.moves.proof.verdict import Verdict
+from picluster.apps.moves.commands.transfer import describe_replaced_files
+from picluster.apps.moves.proof.comparison import ProofResult
 from picluster.apps.moves.sequence import Ending
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.texts.amounts import join_with_and
@@ -43,7 +43,7 @@ class MovingGroup(ExitStack):
         self.pis = PiSide(session, list(projects), host.name)
         self.docker = DockerSide(host, {projects[app.name]: self._sort_parts(app) for app in self.apps})
         self._to_docker = to_docker
-        self._verdict = Verdict()
+        self._result = ProofResult()
         self._doubts: list[str] = []
         self._proxy_lines: list[str] = []
 
@@ -100,19 +100,19 @@ class MovingGroup(ExitStack):
 
     def observe_after(self) -> Sequence[str]:
         """Compare the apps on their new side with `observe_before`, and return a sentence for each difference."""
-        self._verdict = self._proof.observe_after()
+        self._result = self._proof.observe_after()
         if not self._to_docker:  # Docker's files may have changed until its stop
             replaced = describe_replaced_files(self.session.path, self.session.inventory, self.read_members())
             news = dict.fromkeys(sentence for sentence in replaced if sentence not in self._doubts)
-            self._verdict = replace(self._verdict, differences=(*self._verdict.differences, *news))
-        return self._verdict.differences
+            self._result = replace(self._result, differences=(*self._result.differences, *news))
+        return self._result.differences
 
     def describe(self, ending: Ending, outcome: str) -> list[str]:
         """Return the report of the finished move: a line for each app, the accepted findings, and news of the proxy.
 
         `outcome`, such as "migrated", follows the name of each app.
         """
-        verdict = self._verdict
+        verdict = self._result
         return [
             *(describe_ending(ending, f"{name} {outcome}", verdict.describe(name)) for name in self.projects),
             *(f"  accepted: {finding}" for finding in (*self._doubts, *verdict.differences)),

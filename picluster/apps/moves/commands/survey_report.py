@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from picluster.apps.commands.app_notes import find_new_warnings
+from picluster.apps.commands.app_notes import GroupedNotes, find_new_warnings
 from picluster.apps.commands.planned_app import PlannedApp
-from picluster.apps.commands.shared_notes import GroupedNotes
 from picluster.apps.compose.app_sections import NEEDS_SOCKET
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal

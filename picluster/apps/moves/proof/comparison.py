@@ -1,15 +1,22 @@
-"""Compares the observations before and after a move, and names each difference. What did not work before need not work."""
+"""Compares the observations before and after a move, and decides when the result of that proof is final.
+
+What did not work before need not work. The transfer has compared each file while nothing ran, so what is left to prove of a
+mount is that the container got that folder.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import field, replace
+from itertools import pairwise
 
-from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
     ContainerView,
     Endpoint,
     Entrance,
+    FileView,
     InsideView,
     MountView,
     Observation,
@@ -20,8 +27,93 @@ from picluster.apps.moves.proof.observation import (
 )
 from picluster.core.conditions.working import compare_containers
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.texts.amounts import format_duration
+from picluster.core.model.containers import is_within
+from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.services.health.answers import ANY_PATH, SILENCE, Answer
+
+TRANSIENT = re.compile(
+    r"(?:^|[/._-])(?:pid|lock|lck|sock|te?mp|swp|logs?|cache|run|sess|sessions?|transcodes?)(?:$|[/._-])"
+    r"|-(?:wal|shm|journal)$",
+    re.IGNORECASE,
+)
+"""Programs delete files with such paths when they stop or start."""
+NUMBERED = re.compile(r"[A-Za-z]*[0-9][A-Za-z0-9]*")
+
+
+def describe_mount_change(path: str, before: MountView, after: MountView, *, is_exact: bool = False) -> str:
+    """Describe how a mount has lost data or write access in the move, or return an empty string if it has not.
+
+    The text is the rest of a sentence that begins with the container's name. With `is_exact`, no program can have deleted a
+    file there, so each one counts.
+    """
+    if before.kind == "missing":
+        return ""
+    if before.kind != after.kind:
+        return f"saw a {before.kind} at {path}, and now sees {'nothing' if after.kind == 'missing' else f'a {after.kind}'}"
+    if is_exact and (missing := sorted(before.files.keys() - after.files.keys())):
+        return f"is missing {path}/{_name_first(missing)}"
+    lasting_files = {name: file for name, file in before.files.items() if _is_lasting(f"{path}/{name}", file)}
+    if lasting_files and not before.is_in_memory and (loss := _describe_loss(path, lasting_files, before, after)):
+        return loss
+    if after.is_read_only and not before.is_read_only and any(not file.is_inherited for file in before.files.values()):
+        return f"could write to {path}, but now has read-only access"
+    return ""
+
+
+def describe_other_content(path: str, before: Mapping[str, str], after: Mapping[str, str]) -> str:
+    """Name the files in a mount whose digests have changed, in the form of `describe_mount_change`."""
+    changed = sorted(file for file, digest in before.items() if is_within(file, path) and after.get(file, digest) != digest)
+    return f"sees a different version of {_name_first(changed)}" if changed else ""
+
+
+def _name_first(paths: Sequence[str]) -> str:
+    name = paths[0].encode(errors="surrogateescape").decode(errors="replace")
+    return f"{name} and {len(paths) - 1} more" if paths[1:] else name
+
+
+def _is_lasting(path: str, file: FileView) -> bool:
+    """Return whether a file should outlast a restart, unlike a lock, a log or a cache.
+
+    A file that has outlasted one before is judged only by its own name, and not by those of its folders.
+    """
+    return not TRANSIENT.search(path) or (file.is_inherited and not TRANSIENT.search(path.rstrip("/").rpartition("/")[2]))
+
+
+def _describe_loss(path: str, lasting_files: Mapping[str, FileView], before: MountView, after: MountView) -> str:
+    """Return a phrase that says that a mount is empty, lacks most files or was begun anew; or an empty string if not.
+
+    `lasting_files` are those files of `before` that should outlast a restart, by name. Only they can count as missing.
+    """
+
+    def find_largest_file(names: list[str]) -> str:
+        return (
+            max(names, key=lambda name: lasting_files[name].size).encode(errors="surrogateescape").decode(errors="replace")
+        )
+
+    if before.kind == "file":
+        is_emptied = lasting_files[""].size and not any(file.size for file in after.files.values())
+        return f"sees an empty file at {path}, which had content" if is_emptied else ""
+    if not after.files:
+        return f"sees no files in {path}, which used to contain {find_largest_file(list(lasting_files))}"
+    successors = {NUMBERED.sub("0", name) for name in after.files if name not in before.files}
+    missing = [name for name in lasting_files if name not in after.files and NUMBERED.sub("0", name) not in successors]
+    if len(missing) * 2 > len(lasting_files):
+        return f"is missing most of its files in {path}, such as {find_largest_file(missing)}"
+    has_shrunk = sum(file.size for file in after.files.values()) * 2 < sum(file.size for file in lasting_files.values())
+    # A program with a single file may replace that at each start.
+    if (len(lasting_files) > 1 or has_shrunk) and not _has_old_file(before, after):
+        return f"has started from scratch in {path}, where all files are new"
+    return ""
+
+
+def _has_old_file(before: MountView, after: MountView) -> bool:
+    """Return whether the mount has a file after the move that predates the container's start, or is unchanged from
+    before."""
+    earlier_files = {(name, file.size, file.modified_s) for name, file in before.files.items()}
+    return any(
+        file.is_inherited or (name, file.size, file.modified_s) in earlier_files for name, file in after.files.items()
+    )
+
 
 STARTING_S = 300.0
 """How long a program may give no answer, or an error, because it is starting."""
@@ -227,3 +319,89 @@ def _get_answer_by_other_scheme(entrance: Entrance, observation: Observation) ->
         if is_same_route and other.scheme != entrance.scheme and isinstance(answer, Answer):
             return answer
     return SILENCE
+
+
+PAUSE_S = 2.0
+WATCHED_ENTRANCES = 3
+KINDS = ("mount", "port", "name", "link", "route", "guard")
+
+
+@frozen_dataclass
+class ProofResult:
+    """The result of comparing apps before and after their move."""
+
+    differences: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()
+    """A sentence for each thing that was known to be unprovable before anything stopped."""
+    findings: tuple[Finding, ...] = ()
+    outages_s: Mapping[str, float] = field(default_factory=dict)
+    """An app is missing here unless a client got its answers in both places."""
+    closed_routes: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """These routes of each app are no difference, since the owner has chosen that. The report still names them."""
+
+    def describe(self, app: str) -> str:
+        """Return the app's evidence for the report, such as `down for 12 s; 2 mounts and 1 route are unchanged`.
+
+        Routes that stay closed are named at the end.
+        """
+        evidence = self._describe_evidence(app)
+        closed_routes = sorted(self.closed_routes.get(app, ()))
+        return (
+            f"{evidence}, but {join_with_and(closed_routes)} {'stay' if closed_routes[1:] else 'stays'} closed"
+            if closed_routes
+            else evidence
+        )
+
+    def _describe_evidence(self, app: str) -> str:
+        findings = [finding for finding in self.findings if finding.app == app and finding.kind in KINDS]
+        changed_subjects = {finding.subject for finding in findings if finding.difference}
+        counts = Counter(
+            {finding.subject: finding.kind for finding in findings if finding.subject not in changed_subjects}.values()
+        )
+        amounts = join_with_and(f"{counts[kind]} {kind}{'s' * (counts[kind] > 1)}" for kind in KINDS if counts[kind])
+        evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} unchanged"
+        if not findings:
+            return "only checked that it is running"
+        outage = f"down for {format_duration(self.outages_s[app])}" if app in self.outages_s else "outage not measured"
+        return f"{outage}; {evidence}"
+
+
+def await_equality(
+    compare: Callable[[], list[Finding]], now_s: Callable[[], float], pause: Callable[[float], None]
+) -> list[Finding]:
+    """Compare again until nothing differs, or a difference has outlasted its patience. Return the last findings.
+
+    No patience reaches beyond `STARTING_S` from the beginning.
+    """
+    began_s = now_s()
+    deadlines_s: dict[tuple[str, float], float] = {}
+    while True:
+        asked_s = now_s()
+        findings = compare()
+        differing = {(finding.subject, finding.patience_s) for finding in findings if finding.difference}
+        subjects = {subject for subject, _ in differing}
+        deadlines_s = {key: deadline_s for key, deadline_s in deadlines_s.items() if key[0] in subjects}
+        for subject, patience_s in differing:
+            deadlines_s.setdefault((subject, patience_s), min(now_s() + patience_s, began_s + STARTING_S))
+        if not differing or any(asked_s >= deadlines_s[key] for key in differing):
+            return findings
+        pause(PAUSE_S)
+
+
+def choose_watched_entrances(before: Observation) -> dict[Entrance, Answer]:
+    """Choose a few entrances of each app for measuring its outage. Their answer has to be the app's own, and no proxy's."""
+    watched: dict[Entrance, Answer] = {}
+    for entrance, answer in before.answers.items():
+        if not isinstance(answer, Answer) or not answer.is_working or entrance.needs_switch_of:
+            continue
+        is_from_proxy = (entrance.name and not answer.is_served) or (
+            entrance.is_guarded and answer.status in REFUSAL_STATUSES
+        )
+        if not is_from_proxy and sum(other.app == entrance.app for other in watched) < WATCHED_ENTRANCES:
+            watched[entrance] = answer
+    return watched
+
+
+def find_longest_gap_s(answered_s: Sequence[float]) -> float:
+    """`answered_s` has the moments of the answers from all places, in any order. Fewer than two give 0."""
+    return max((later - earlier for earlier, later in pairwise(sorted(answered_s))), default=0.0)

@@ -14,12 +14,11 @@ from typing import Any
 
 from picluster.apps.compose.document import Document
 from picluster.apps.compose.draft import ConversionTarget, ProjectFiles, ServiceDraft, Stack
-from picluster.apps.compose.durations_and_modes import parse_compose_duration, parse_file_mode
 from picluster.apps.compose.environment import collect_variables
 from picluster.apps.compose.mounts import PROPAGATION
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.resources import LIMITS, read_resources
-from picluster.apps.compose.section import ConversionNotes, Section
+from picluster.apps.compose.section import ConversionNotes, Section, parse_compose_duration, parse_file_mode
 from picluster.apps.compose.service import read_command, read_devices
 from picluster.apps.moves.projects import COMPOSE_LABEL_PREFIX, OldContainer, OldProject, read_variables
 from picluster.apps.moves.settings.docker_services import (

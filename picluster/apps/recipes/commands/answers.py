@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import os
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.apps.recipes.question import (
@@ -20,7 +21,7 @@ from picluster.apps.recipes.question import (
     guess_zigbee_adapter,
     list_member_names,
 )
-from picluster.apps.recipes.recipe import ServiceRecipe
+from picluster.apps.recipes.recipe import FilledRecipe, ServiceRecipe, append_recipe_sections
 from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.options import DryRunOption, flag, repeated
 from picluster.core.model.inventory import Inventory
@@ -30,9 +31,15 @@ from picluster.core.portable.permissions import is_private, suggest_make_private
 from picluster.core.secret_files import decode_password_file
 from picluster.core.system.time_zones import time_zone
 from picluster.discovery.system.free_address import find_free_floating_address
-from picluster.errors import PiclusterError
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.toml.writer import write_section
 from picluster.services.name_service.dhcp import propose_dhcp_range
 from picluster.services.outgoing.private_files import OWN_SECRETS
+
+USUAL_ADDRESS = "web"
+"""The name of the floating address that the sites use by default."""
+
 
 MOST_TRIES = 5
 COPIES = 2
@@ -199,3 +206,30 @@ def _read_password_file(path: Path) -> str:
         return decode_password_file(path.read_bytes(), str(path))
     except OSError as error:
         raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error
+
+
+def settle_sites_address(text: str, source: str, filled: FilledRecipe) -> FilledRecipe:
+    """Return the recipe with the sections that its site needs as the first one of the inventory `text`.
+
+    If no floating address suits, a free one is added. One that is not the usual address is named in `[sites]`, because the
+    choice would become unclear with the next recipe that brings an address.
+    """
+    inventory = load(text, source)
+    if "\n[sites." not in f"\n{filled.inventory}" or _find_sites_address(inventory):
+        return filled
+    sections = []
+    try:
+        name = _find_sites_address(load(append_recipe_sections(text, source, filled), source)) or USUAL_ADDRESS
+    except InventoryError as error:
+        lacks_address = any(mistake.key == "sites.address" for mistake in error.mistakes)
+        if not lacks_address or not (address := find_free_floating_address(inventory)):
+            raise
+        name = "sites" if inventory.configuration.find_address(USUAL_ADDRESS) else USUAL_ADDRESS
+        sections.append(write_section(("addresses", name), {"address": address}))
+    if name != USUAL_ADDRESS:
+        sections.append(write_section(("sites",), {"address": name}))
+    return replace(filled, inventory="\n".join([*sections, filled.inventory]))
+
+
+def _find_sites_address(inventory: Inventory) -> str | None:
+    return next((service.address for service in inventory.services if service.answers_at), None)

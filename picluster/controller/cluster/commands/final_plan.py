@@ -15,7 +15,7 @@ from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.requests import GetHoldings
-from picluster.controller.plan.commands.deployed_files import fetch_deployed_files
+from picluster.controller.plan.commands.installed_services import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.up import Survey

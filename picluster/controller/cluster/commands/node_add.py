@@ -16,7 +16,7 @@ from picluster.controller.cluster.commands.node_set_up import (
 )
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.plan.commands.up_settings import UpSettings
-from picluster.controller.protection.costs import describe_even_voters
+from picluster.controller.protection_costs import describe_even_voters
 from picluster.core.balance import BALANCE_COMMAND
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message

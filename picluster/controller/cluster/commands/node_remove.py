@@ -12,6 +12,7 @@ from picluster.controller.cluster.commands.node_set_up import (
     NOTHING_DONE,
     InstallOptions,
     forget_host_key,
+    plan_backup_move,
     warn_of_even_voters,
 )
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
@@ -20,8 +21,7 @@ from picluster.controller.emptying.commands.survey import survey_cluster, survey
 from picluster.controller.emptying.edits import read_notes
 from picluster.controller.emptying.plan import plan_emptying, predict_replicas
 from picluster.controller.plan.commands.up_settings import UpSettings
-from picluster.controller.protection.commands.backup_move import plan_backup_move
-from picluster.controller.protection.costs import CostCode, describe_costs, list_costs
+from picluster.controller.protection_costs import CostCode, describe_costs, list_costs
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message
 from picluster.core.console.options import Completion, flag, word

@@ -18,6 +18,8 @@ from picluster.controller.cluster.commands.node_set_up import (
     forget_host_key,
     judge_newcomer,
     make_host_key,
+    move_backups,
+    plan_backup_move,
 )
 from picluster.controller.cluster.membership import InventoryEdition
 from picluster.controller.commands.cluster_setup import open_probing_pool
@@ -28,8 +30,7 @@ from picluster.controller.emptying.commands.survey import fetch_holdings, survey
 from picluster.controller.emptying.left_behind import is_replicated
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.wait_for_nodes import NodeArrivals, mark_all_as_missing
-from picluster.controller.protection.commands.backup_move import move_backups, plan_backup_move
-from picluster.controller.protection.costs import describe_costs, list_costs
+from picluster.controller.protection_costs import describe_costs, list_costs
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message

@@ -33,7 +33,7 @@ from picluster.controller.edits.outdated_copies import (
 )
 from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.node_material import prepare_material
-from picluster.controller.protection.edit_costs import refuse_unplanned_backup_edit
+from picluster.controller.protection_costs import refuse_unplanned_backup_edit
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
@@ -53,8 +53,8 @@ from picluster.services.commands.container_images import open_container_images
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.install.service_files import ServiceFiles, read_available_service_files, seed_name
 from picluster.sites.access_lists import list_removal_commands
-from picluster.sites.certificates.domains import PRIVATE_DOMAINS
 from picluster.sites.certificates.page import SERVED, name_root_file
+from picluster.sites.settings import PRIVATE_DOMAINS
 
 APPLIED = "applied.json"
 RECEIVERS = "notify.json"

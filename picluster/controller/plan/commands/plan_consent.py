@@ -1,15 +1,17 @@
-"""Asks the owner to confirm a plan of `picluster up`."""
+"""Asks the owner to confirm a plan of `picluster up`, and each step that runs an older image on newer data."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from picluster.agent.commands.own_machine import confirm_own_machine
 from picluster.controller.plan.commands.up_settings import UpSettings
-from picluster.controller.plan.older_images import list_older_images_on_data
 from picluster.controller.plan.up import Survey
 from picluster.core.console.dialogue import confirm
+from picluster.core.model.services import RunMode
 from picluster.provision.commands.ssh_session import Session
+from picluster.provision.facts import Facts
+from picluster.provision.versions import Version, VersionChange, stamp_name
 from picluster.services.commands.update_consent import confirm_irreversible
 
 
@@ -50,3 +52,26 @@ def list_unconfirmed_older_images(settings: UpSettings, survey: Survey) -> list[
 def _summarize_node_names(nodes: Sequence[str]) -> str:
     """Return up to five names joined by commas, or else their number, as in "7 nodes"."""
     return f"{len(nodes)} nodes" if len(nodes) > 5 else ", ".join(nodes)
+
+
+def list_older_images_on_data(survey: Survey) -> list[str]:
+    """Return those of the plan's `reverted_services` that need the owner's own consent."""
+    harmless = {
+        name
+        for node in survey.plan.nodes
+        for change in node.changes
+        if (version := change.version)
+        for name in (version.goes_back if _follows_other_node(version, survey.facts.values()) else version.harmless_returns)
+    }
+    return [name for name in survey.plan.reverted_services if name not in harmless]
+
+
+def _follows_other_node(change: VersionChange, all_facts: Iterable[Facts]) -> bool:
+    """Tell whether the shared data has gone back to these images already, as in a rollback that this node has missed."""
+    old = change.old.stamp
+    names = [stamp_name(service.name) for service in change.new.services]
+    stamps = (Version.from_stamp_text(facts.stamps.get(name, "")) for facts in all_facts for name in names)
+    return all(service.run is RunMode.ONCE for service in change.new.services) and any(
+        stamp.images == change.new.stamp.images and stamp.number > old.number and old.digest in (stamp.replaces or ())
+        for stamp in stamps
+    )

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 from pathlib import Path
 from typing import Literal
@@ -21,12 +22,11 @@ from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.cluster.membership import remove_board_identity
 from picluster.controller.commands.up_run import UpRun
 from picluster.controller.edits.holdings import runners
-from picluster.controller.edits.outdated_copies import IfOutdated
+from picluster.controller.edits.outdated_copies import AppliedSettings, IfOutdated
 from picluster.controller.edits.requests import ReleaseUnits
-from picluster.controller.plan.commands.local_copy import compare_before_recovery
+from picluster.controller.plan.commands.local_copy import compare_before_recovery, list_revoked
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.parts import PARTS
-from picluster.controller.recovery.commands.removed_access import remove_revoked_access
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
 from picluster.controller.recovery.data_choice import Rescue
 from picluster.controller.recovery.decision import RecoveryDecision, has_steps
@@ -40,15 +40,15 @@ from picluster.controller.recovery.procedure import RecoveryOutcome
 from picluster.controller.recovery.surviving_state import SurvivingState
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import Condition, ConditionKind
-from picluster.core.console.dialogue import confirm, show_lines, show_progress
+from picluster.core.console.dialogue import confirm, show_lines, show_message, show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.events import Severity
-from picluster.core.model.inventory import Node
+from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.model.timing import LONGEST_LEASE_MS
-from picluster.core.system.files import replace_file
+from picluster.core.system.files import replace_file, replace_file_without_backup
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ImageError, PiclusterError, ProvisionError
@@ -56,6 +56,7 @@ from picluster.failover.configuration_step import compute_recovery_epoch
 from picluster.inventory.editing import add_volume_copy_to_inventory, force_voters_in_inventory
 from picluster.inventory.files import read_document, read_for_nodes
 from picluster.inventory.images.builds import is_built_image
+from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.nodes.calls import send_quietly
@@ -63,6 +64,11 @@ from picluster.provision.plan import NodePlan
 from picluster.services.builds.commands.lost_images import describe_lost_images
 from picluster.services.commands.saved_app_marks import send_saved_app_marks
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
+from picluster.sites.access_lists import list_device_credentials, list_user_credentials, remove_user_line
+from picluster.sites.commands.site_users import prepare_userlists, remove_stored_user
+from picluster.sites.settings import Sites
+from picluster.sites.vpn.devices import remove_device_section
+from picluster.sites.vpn.service import CONFIGURATION, find_vpn_service
 from picluster.volumes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.volumes.node_requests import GiveUpNewerData
 
@@ -369,3 +375,29 @@ def _find_unrunnable_services(plans: Iterable[NodePlan], state: SurvivingState) 
         if node_reasons and all(node_reasons):
             unable[service.name] = str(node_reasons[0])
     return unable
+
+
+def remove_revoked_access(session: Session, inventory: Inventory, on_nodes: Collection[AppliedSettings]) -> None:
+    """Take each credential out of the secrets whose removal a node or this copy has recorded. Raises PiclusterError.
+
+    A device or user that was added again has another credential, and stays.
+    """
+    if not (revoked := list_revoked(session.secrets, on_nodes)):
+        return
+    directory = session.secrets.directory
+    vpn = find_vpn_service(inventory)
+    if vpn and (name := dict(vpn.secrets).get(CONFIGURATION)) and (file := directory / name).exists():
+        for device, digest in list_device_credentials(read_document(file).text).items():
+            if digest in revoked:
+                replace_file_without_backup(file, remove_device_section(read_document(file).text, device).encode())
+                show_message(f"{device} had been removed from the VPN, so it was removed from {file} too")
+    with suppress(PiclusterError):  # the plan reports a list that is unusable
+        prepare_userlists(session.path, inventory, lambda _text: None)
+    sites = inventory.setting(Sites)
+    for list_name in sorted({site.users for site in sites.sites if site.users}) if sites else ():
+        file = directory / name_userlist_file(list_name)
+        for user, digest in list_user_credentials(read_document(file).text if file.exists() else "").items():
+            if digest in revoked:
+                remove_stored_user(session.path, list_name, user)
+                replace_file_without_backup(file, remove_user_line(read_document(file).text, user).encode())
+                show_message(f"{user} had been removed from the users {list_name}, and was removed from {directory} too")

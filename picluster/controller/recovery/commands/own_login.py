@@ -17,8 +17,7 @@ from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.local_copy import record_rebuilt_folder
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.recovery.commands.lost_controller import HOST
-from picluster.controller.recovery.commands.node_actions import RecoverySettings
-from picluster.controller.recovery.commands.removed_access import remove_revoked_access
+from picluster.controller.recovery.commands.node_actions import RecoverySettings, remove_revoked_access
 from picluster.controller.recovery.commands.survey import ASK_S
 from picluster.controller.recovery.rebuilt_folder import (
     BACKUP_KEY,

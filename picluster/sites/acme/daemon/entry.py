@@ -35,8 +35,7 @@ from picluster.sites.acme.settings import (
     name_credentials_file,
     read_credentials,
 )
-from picluster.sites.acme.system.certificate_store import CertificateStore, write_private_file_atomically
-from picluster.sites.acme.system.haproxy_unit import reload_haproxy
+from picluster.sites.acme.system.certificate_store import CertificateStore, reload_haproxy, write_private_file_atomically
 from picluster.sites.acme.system.lego import request_certificate
 from picluster.sites.haproxy import CERTIFICATES
 from picluster.volumes.system.replication_channel import ReplicationServer, call

@@ -1,4 +1,7 @@
-"""The files of the service `certificates` on a node: the history of each domain, and the certificates that HAProxy reads."""
+"""The files of the service `certificates` on a node: the history of each domain, and the certificates that HAProxy reads.
+
+HAProxy gets new certificates by a reload, which loses no request.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,14 @@ from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.portable.atomic import write_atomically
+from picluster.core.portable.processes import capture
 from picluster.sites.acme.rules.history import CertificateHistory
+
+UNIT = "haproxy.service"
+NOT_INSTALLED = 5
+"""The exit code of systemctl on a node that is no candidate of the reverse proxy."""
+RELOAD_TIMEOUT_S = 120.0
+
 
 SERVED_FILE = "_public.{domain}.pem"
 """The file name of a public certificate, which no site can have. HAProxy prefers a certificate for the exact name of a site,
@@ -54,3 +64,9 @@ class CertificateStore:
 def write_private_file_atomically(path: Path, text: str) -> None:
     """Write a file for root alone, so that after a power cut it has its old or its new content. Raises OSError."""
     write_atomically(path, text.encode(), 0o600, draft=path.with_name(TEMPORARY_FILE), durable=True)
+
+
+def reload_haproxy() -> None:
+    """Reload HAProxy through systemd; do nothing if it is not running or not installed. Raises OSError."""
+    if capture(["systemctl", "try-reload-or-restart", UNIT], RELOAD_TIMEOUT_S).code not in (0, NOT_INSTALLED):
+        raise OSError(f"{UNIT} cannot be reloaded")

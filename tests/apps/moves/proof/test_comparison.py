@@ -2,8 +2,17 @@
 
 from dataclasses import replace
 
-from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
-from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
+from picluster.apps.moves.proof.comparison import (
+    Finding,
+    ProofResult,
+    await_equality,
+    choose_watched_entrances,
+    compare_observations,
+    describe_mount_change,
+    describe_other_content,
+    find_longest_gap_s,
+    list_doubts,
+)
 from picluster.apps.moves.proof.observation import (
     ContainerView,
     Endpoint,
@@ -18,7 +27,6 @@ from picluster.apps.moves.proof.observation import (
     Unknown,
 )
 from picluster.apps.moves.proof.observation_script import Search, parse_inside_views
-from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched_entrances, find_longest_gap_s
 from picluster.services.health.answers import ANY_PATH, SILENCE, Answer
 from tests.support.tables import cases
 
@@ -243,7 +251,7 @@ def test_the_report_has_only_what_was_observed():
     findings = compare_observations(QUESTIONS, observe(running()), observe(running(listening=frozenset())))
     findings += [Finding("", "route", "nas.home/", "nas.home is gone")]
     differences = tuple(finding.difference for finding in findings if finding.difference)
-    verdict = Verdict(differences, (), tuple(findings), {"news": find_longest_gap_s([14.0, 1.0, 2.0, 15.0])})
+    verdict = ProofResult(differences, (), tuple(findings), {"news": find_longest_gap_s([14.0, 1.0, 2.0, 15.0])})
     assert verdict.describe("news") == "down for 12 s; 1 mount, 1 name and 1 link are unchanged"
     assert verdict.describe("other") == "only checked that it is running"
 
@@ -276,7 +284,7 @@ def test_a_proxys_refusal_proves_its_guard_and_not_the_route():
     guarded = replace(ROUTES[0], is_guarded=True)
     refused = Observation(answers={guarded: Answer(True, 401)})
     findings = compare_observations(Questions(entrances=(guarded,)), refused, refused)
-    assert Verdict(findings=tuple(findings)).describe("news") == "outage not measured; 1 guard is unchanged"
+    assert ProofResult(findings=tuple(findings)).describe("news") == "outage not measured; 1 guard is unchanged"
 
 
 def test_a_file_that_nothing_writes_has_to_keep_its_content():

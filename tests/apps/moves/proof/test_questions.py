@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from picluster.apps.moves.projects import OldNetwork, OldProject
+from picluster.apps.moves.proof.comparison import ProofResult
 from picluster.apps.moves.proof.observation import ContainerView, Endpoint, InsideView, Observation, Part
 from picluster.apps.moves.proof.questions import Machine, Move, MovingPart
-from picluster.apps.moves.proof.verdict import Verdict
 from picluster.apps.routes.route import Route
 from picluster.core.model.containers import Port
 from picluster.inventory.apps import apps_of
@@ -99,7 +99,7 @@ def test_an_export_asks_the_other_way_round_and_names_a_site_without_a_route(tmp
 
 
 def test_a_closed_route_is_no_difference_but_is_named(tmp_path):
-    verdict = Verdict(closed_routes=plan_move(tmp_path).list_closed_routes())
+    verdict = ProofResult(closed_routes=plan_move(tmp_path).list_closed_routes())
     assert not verdict.differences
     assert not verdict.doubts
     assert verdict.describe("news").endswith(", but closed.home and news.home/admin stay closed")

@@ -7,8 +7,8 @@ import time
 from contextlib import contextmanager
 
 from picluster.apps.moves.proof.observation import Endpoint, Entrance, Observation
-from picluster.apps.moves.proof.system import visitor
-from picluster.apps.moves.proof.system.outage_client import OutageClient
+from picluster.apps.moves.system import visitor
+from picluster.apps.moves.system.visitor import OutageClient
 from picluster.services.health.answers import ANY_PATH, SILENCE, Answer
 from tests.patience import PATIENCE_S, until
 from tests.support.tables import cases

@@ -1,1 +1,0 @@
-"""The procedures that copy layers between Docker and the Pis."""

@@ -1,1 +1,0 @@
-"""Takes the observations for `picluster up` and `picluster services export`."""

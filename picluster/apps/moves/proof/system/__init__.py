@@ -1,1 +1,0 @@
-"""Asks ports and routes over the network, as their clients do."""
