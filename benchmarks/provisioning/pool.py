@@ -17,7 +17,7 @@ from pathlib import Path
 
 from benchmarks.provisioning.hosts import KNOWN_HOSTS, Host, hosts_from
 from benchmarks.provisioning.recipe import Recipe
-from picluster.controller.plan.up import STEPS_S
+from picluster.controller.plan.applying import STEPS_S
 from picluster.core.model.inventory import Node
 from picluster.errors import AccessError
 from picluster.provision.compare import build_facts_query, compare_resources

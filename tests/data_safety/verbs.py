@@ -10,7 +10,7 @@ from picluster.backup.versions import Version as Backup
 from picluster.backup.versions import flag_possible_loss, order_versions
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.holdings import read_holdings, runners
-from picluster.controller.plan import up
+from picluster.controller.plan.node_results import add_update_results
 from picluster.controller.plan.report import Report
 from picluster.core.model.serialization import to_plain
 from picluster.errors import BackupError, PiclusterError, ProvisionError, VolumeError
@@ -159,7 +159,7 @@ class Verbs:
         return change.new.stamp
 
     def report_of(self, ending):
-        return up.add_update_results(Report((), 0.0), [ending])
+        return add_update_results(Report((), 0.0), [ending])
 
     def after_up(self, guard):
         """When the services have answered."""

@@ -22,10 +22,10 @@ from picluster.controller.cluster.retirement import (
     remove_images,
     stop_everything,
 )
+from picluster.controller.plan.applying import STEPS_S
 from picluster.controller.plan.commands.local_copy import guard_push
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
-from picluster.controller.plan.up import STEPS_S
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.services import RECOVER_COMMAND

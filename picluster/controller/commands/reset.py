@@ -15,7 +15,7 @@ from picluster.controller.edits.holdings import collect_used_volumes
 from picluster.controller.emptying.commands.survey import fetch_holdings, survey_data_left_behind
 from picluster.controller.emptying.left_behind import is_replicated
 from picluster.controller.old_addresses.commands.handover import Handover
-from picluster.controller.plan.up import STEPS_S
+from picluster.controller.plan.applying import STEPS_S
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_message
 from picluster.core.console.options import Completion, YesOption, flag, word

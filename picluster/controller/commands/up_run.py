@@ -18,7 +18,8 @@ from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.new_apps import find_new_apps
 from picluster.controller.plan.parts import PARTS
 from picluster.controller.plan.report import Report
-from picluster.controller.plan.up import ClusterProvisioner, Survey
+from picluster.controller.plan.survey import Survey
+from picluster.controller.plan.up import ClusterProvisioner
 from picluster.core.console.dialogue import show_message
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory

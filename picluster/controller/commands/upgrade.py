@@ -28,11 +28,12 @@ from picluster.controller.commands.up_run import PlannedRound, UpRun
 from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.applying import stops_the_agent
 from picluster.controller.plan.commands.installed_services import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.local_layers import describe_oversized_layers
 from picluster.controller.plan.report import Report, State
-from picluster.controller.plan.up import Survey, stops_the_agent
+from picluster.controller.plan.survey import Survey
 from picluster.controller.plan.upgrade import Upgrade
 from picluster.controller.plan.upgrade_in_one_go import REPEAT, ClusterStop
 from picluster.core.console.command import Command

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from picluster.controller.plan.report import LEFT_UNCHANGED, NodeReport, State
+from picluster.controller.plan.report import LEFT_UNCHANGED, NodeReport, Report, State
 from picluster.provision.nodes.node_client import StepCounts
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.plan import NodePlan
+from picluster.services.updates.rollout import UpdateOutcome
 
 
 def build_initial_report(plan: NodePlan, took_s: float) -> NodeReport:
@@ -73,3 +75,24 @@ def judge_second_plan(report: NodeReport, second_plan: NodePlan, failure: str) -
 def list_unapplied_changes(plan: NodePlan) -> list[str]:
     """Describe the changes that should have been applied, but are still in the plan."""
     return [f"{change.what} ({change.reason})" for change in plan.changes if change.steps and not change.unmet]
+
+
+def add_update_results(
+    report: Report, endings: Sequence[UpdateOutcome], hidden: Mapping[str, Sequence[str]] | None = None
+) -> Report:
+    """Return the report with a line for each successful update of an app, and a problem for each failed one.
+
+    `hidden` says by app which changed files its mounts hide. Such an app gets no ✓.
+    """
+    failures = ["\n".join((ending.failure, *ending.notes)) for ending in endings if ending.failure]
+    unreported = dict(hidden or {})
+    lines = []
+    for ending in (ending for ending in endings if not ending.failure):
+        found = [text for app in ending.subject.split(" and ") for text in unreported.pop(app, ())]
+        notes = (note for note in ending.notes if not note.endswith(tuple(found)))  # the trial tells some of it too
+        result = ending.describe()
+        lines.append(f"! {result[2:]}, but it does not see all of your changes" if found else result)
+        lines += [f"    {note}" for note in (*found, *notes)]
+    for app, texts in unreported.items():
+        lines += [f"! {app} does not see all of your changes", *(f"    {text}" for text in texts)]
+    return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines), failed_updates=tuple(failures))

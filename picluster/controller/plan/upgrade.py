@@ -22,7 +22,8 @@ from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.install.agent import UNIT
 from picluster.controller.plan.local_layers import read_unit
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.plan.up import ClusterProvisioner, Survey
+from picluster.controller.plan.survey import Survey
+from picluster.controller.plan.up import ClusterProvisioner
 from picluster.core.conditions.working import observe_containers
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, Service

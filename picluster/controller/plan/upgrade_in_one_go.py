@@ -22,8 +22,9 @@ from functools import partial
 from picluster.agent.clients.agent_client import AskAgent
 from picluster.controller.edits.holdings import FirstStart, Holdings, Journal
 from picluster.controller.edits.requests import HoldUnits
+from picluster.controller.plan.applying import STEPS_S
 from picluster.controller.plan.local_layers import list_local_layers
-from picluster.controller.plan.up import STEPS_S, Survey
+from picluster.controller.plan.survey import Survey
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import FIRST_COPIES, ORDERS_DIR, ORDERS_FILE_NAME, Service
 from picluster.core.texts.amounts import join_with_and

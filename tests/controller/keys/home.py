@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
+from picluster.controller.plan.applying import split_off_rolling_changes
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.plan.desired_state import build_fact_question
 from picluster.controller.plan.node_planner import build_follow_up_question, build_node_plan
-from picluster.controller.plan.up import split_off_rolling_changes
 from picluster.core.system.files import create_file
 from picluster.failover.wire import Keyring
 from picluster.inventory.files import read_for_nodes

@@ -12,9 +12,11 @@ import pytest
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.install.agent import INVENTORY
 from picluster.controller.edits.verdict import EditVerdict
+from picluster.controller.plan.applying import split_off_rolling_changes
 from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.report_text import format_report, suggest_next_commands
-from picluster.controller.plan.up import ClusterProvisioner, find_duplicate_nodes, split_off_rolling_changes
+from picluster.controller.plan.survey import find_duplicate_nodes
+from picluster.controller.plan.up import ClusterProvisioner
 from picluster.controller.plan.verification import COMPANION_S, Verification
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.vitals import CompanionStatus, PartFailure

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.controller.edits.holdings import Holdings, Journal
-from picluster.controller.plan.up import Survey
+from picluster.controller.plan.survey import Survey
 from picluster.controller.plan.upgrade_in_one_go import STORED_ORDERS, ClusterStop, find_stopped_services
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FileFact

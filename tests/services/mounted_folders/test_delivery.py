@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from picluster.controller.plan.node_results import add_update_results
 from picluster.controller.plan.report import Report
-from picluster.controller.plan.up import add_update_results
 from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory
 from picluster.provision.plan import Change, NodePlan, Plan

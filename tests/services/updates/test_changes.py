@@ -13,7 +13,7 @@ import pytest
 from picluster.agent.install.agent import INVENTORY as INSTALLED
 from picluster.controller.plan.commands.plan_consent import list_older_images_on_data
 from picluster.controller.plan.node_planner import build_node_plan
-from picluster.controller.plan.up import Survey
+from picluster.controller.plan.survey import Survey
 from picluster.inventory import load
 from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import FileFact, UnitFact

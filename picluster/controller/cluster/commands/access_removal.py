@@ -17,8 +17,8 @@ from picluster.controller.cluster.revocation import AccessList, plan_revocation
 from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.requests import GetHoldings, NoteAppliedSettings
+from picluster.controller.plan.applying import STEPS_S
 from picluster.controller.plan.commands.local_copy import record_removal
-from picluster.controller.plan.up import STEPS_S
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.files import replace_file_without_backup

@@ -18,7 +18,7 @@ from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.installed_services import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
-from picluster.controller.plan.up import Survey
+from picluster.controller.plan.survey import Survey
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_with_and

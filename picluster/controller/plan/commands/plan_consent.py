@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from picluster.agent.commands.own_machine import confirm_own_machine
 from picluster.controller.plan.commands.up_settings import UpSettings
-from picluster.controller.plan.up import Survey
+from picluster.controller.plan.survey import Survey
 from picluster.core.console.dialogue import confirm
 from picluster.core.model.services import RunMode
 from picluster.provision.commands.ssh_session import Session

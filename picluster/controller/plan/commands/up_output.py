@@ -10,7 +10,7 @@ from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.new_apps import describe_new_apps
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report, suggest_next_commands, suggest_recovery_sheet
-from picluster.controller.plan.up import Survey
+from picluster.controller.plan.survey import Survey
 from picluster.core.console.dialogue import show_activity, show_lines, show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.layout import format_next_steps, join_paragraphs
