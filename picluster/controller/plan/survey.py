@@ -24,8 +24,7 @@ from picluster.services.layers.update_notices import describe_left_files, list_r
 from picluster.services.layers.usage import GetLayerUsage
 from picluster.services.mounted_folders.commands.delivery import FolderDelivery
 from picluster.services.updates.deployment import Deployment
-from picluster.services.updates.notices import describe_effects
-from picluster.services.updates.planner import UpdatePlanner
+from picluster.services.updates.planner import UpdatePlanner, describe_effects
 
 
 @frozen_dataclass

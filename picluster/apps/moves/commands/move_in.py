@@ -38,7 +38,7 @@ from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import identify_controller
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.runtime.rules.seed_archive import STORES
+from picluster.runtime.rules.seed_listing import STORES
 from picluster.services.commands.data_swap import name_replaced_data
 from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.layers.remote.caches import is_cache
