@@ -47,7 +47,7 @@ from picluster.provision.plan import Change, ChangeTarget, NodePlan, Plan, Targe
 from picluster.provision.steps import ChangeUnit, Stamp, Step, Write
 from picluster.services.mounted_folders.commands.delivery import FILE_CONFLICT, FolderDelivery
 from picluster.services.updates.deployment import DeploymentResult
-from picluster.services.updates.planner import UpdatePlanner, describe_effects
+from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.update import UpdateContext
 
 
