@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
-from picluster.core.unit_steps import RUNTIME
 from picluster.errors import OlderClusterError
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send
@@ -15,7 +14,7 @@ from picluster.provision.plan import Change
 from picluster.provision.software.wheels import is_older
 from picluster.provision.steps import ChangeUnit, Remove, Run, Step
 
-NEIGHBOUR = "0.9.0"
+NEIGHBOUR = "0.10.0"
 """The oldest release whose nodes share a cluster with this one."""
 UNITS = "/etc/systemd/system"
 RETIRED_UNITS = (
@@ -33,31 +32,21 @@ LEFTOVERS = FactsQuery(secrets=(*(f"{UNITS}/{name}" for name in RETIRED_UNITS), 
 
 
 class FindOlderRelease(CommandRequest[str]):
-    """Ask what a node has from before `NEIGHBOUR`, as words for a message. The answer is empty if it has nothing.
-
-    Until 0.9.0, `upgrade` left the units of services as they were, and a rollback brought earlier ones back.
-    """
+    """Ask for a node's release from before `NEIGHBOUR`, as words for a message. The answer is empty for any other."""
 
     root: str = ""
 
     def command(self) -> str:
-        units = f"{self.root}{UNITS}"
         script = (
             f"for path in {self.root}/opt/picluster/lib/python3*/site-packages/picluster*-*.dist-info; do "
-            '[ -d "$path" ] && path=${path%.dist-info} && echo "version ${path##*-}"; done; '
-            f'{{ grep -ls "^# Written by picluster" {units}/container-*.service; '
-            f'grep -ls "^Slice=picluster-" {units}/*.d/picluster.conf; }} | xargs -r grep -L {RUNTIME} | sed "s/^/unit /"; '
-            f'grep -lsE "^Exec.* -m picluster[.](adapters|replicator)[.]" {units}/*.service | sed "s/^/unit /"'
+            '[ -d "$path" ] && path=${path%.dist-info} && echo "version ${path##*-}"; done'
         )
         return f"sh -c {shlex.quote(script)}"
 
     def read(self, reply: Reply) -> str:
         versions = (line.removeprefix("version ") for line in reply.lines if line.startswith("version "))
         release = next(versions, "").partition("+")[0]
-        if is_older(release, NEIGHBOUR):
-            return f"picluster {release}"
-        has_older_units = any(line.startswith("unit ") for line in reply.lines)
-        return f"services that were installed before picluster {release}" if release == NEIGHBOUR and has_older_units else ""
+        return f"picluster {release}" if is_older(release, NEIGHBOUR) else ""
 
 
 def refuse_older_release(node: str, shell: Shell) -> None:

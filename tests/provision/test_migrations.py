@@ -5,45 +5,30 @@ import subprocess
 import pytest
 
 from picluster.core.model.inventory import Node
-from picluster.core.unit_steps import RUNTIME, SCRIPT
 from picluster.errors import OlderClusterError
 from picluster.provision.facts import Facts, FileFact
 from picluster.provision.migrations import FindOlderRelease, plan_removal_of_leftovers, refuse_older_release
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import Reply
-from picluster.provision.resources import HEADING
 from picluster.provision.steps import ChangeUnit, Remove
 from tests.controller.plan.test_up import Stage
 from tests.controller.shells import Answering
 
-CONTAINER, DROP_IN = "container-wiki.service", "dnsmasq.service.d/picluster.conf"
-OLD_CONTAINER = {CONTAINER: f"{HEADING}ExecStart={SCRIPT} start"}
-OLDER_UNITS = "services that were installed before picluster 0.9.0"
-
 
 @pytest.mark.parametrize(
-    ("version", "units", "older"),
+    ("version", "older"),
     [
-        ("", {}, ""),
-        ("0.1.0", {}, "picluster 0.1.0"),
-        ("0.8.0+src0a1b2c", OLD_CONTAINER, "picluster 0.8.0"),
-        ("0.9.0+src0a1b2c", {}, ""),
-        ("0.9.0", {CONTAINER: f"{HEADING}ExecStart={RUNTIME} start wiki"}, ""),
-        ("0.9.0", {DROP_IN: f"ExecCondition=+{RUNTIME} admit dns\nSlice=picluster-dns.slice"}, ""),
-        ("0.9.0", {CONTAINER: "# The owner's, beside picluster\nExecStart=podman start wiki"}, ""),
-        ("0.9.0", {DROP_IN: f"{HEADING}Restart=always"}, ""),
-        ("0.9.0+src0a1b2c", OLD_CONTAINER, OLDER_UNITS),
-        ("0.9.0", {DROP_IN: f"ExecCondition=+{SCRIPT} check-permit dns\nSlice=picluster-dns.slice"}, OLDER_UNITS),
-        ("0.9.0", {"drain.service": "ExecStop=python3 -m picluster.adapters.front_door_drain"}, OLDER_UNITS),
-        ("0.10.0", OLD_CONTAINER, ""),
+        ("", ""),
+        ("0.1.0", "picluster 0.1.0"),
+        ("0.8.0+src0a1b2c", "picluster 0.8.0"),
+        ("0.9.0+src0a1b2c", "picluster 0.9.0"),
+        ("0.10.0+src0a1b2c", ""),
+        ("0.11.0", ""),
     ],
 )
-def test_what_counts_as_older(tmp_path, version, units, older):
+def test_what_counts_as_older(tmp_path, version, older):
     if version:
         (tmp_path / f"opt/picluster/lib/python3.11/site-packages/picluster_toolkit-{version}.dist-info").mkdir(parents=True)
-    for name, text in units.items():
-        (path := tmp_path / "etc/systemd/system" / name).parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(f"{text}\n")
     request = FindOlderRelease(str(tmp_path))
     done = subprocess.run(["sh", "-c", request.command()], capture_output=True, text=True, check=True)
     assert request.read(Reply(0, lines=tuple(done.stdout.splitlines()))) == older
@@ -55,10 +40,10 @@ def test_an_older_node_ends_the_command_instead_of_counting_as_dead(tmp_path):
         refuse_older_release(node.name, shell)
         return shell
 
-    versions = {"pi1": "0.9.0", "pi2": "0.7.0"}
+    versions = {"pi1": "0.10.0", "pi2": "0.9.0"}
     with NodePool(log_in, Stage(tmp_path).heard.prompts()) as pool:
         assert pool.run_on_each([Node("pi1")], lambda _node, _shell: True, 60.0)["pi1"].ok
-        with pytest.raises(OlderClusterError, match=r"pi2 has picluster 0\.7\.0.*picluster upgrade"):
+        with pytest.raises(OlderClusterError, match=r"pi2 has picluster 0\.9\.0.*picluster upgrade"):
             pool.run_on_each([Node("pi1"), Node("pi2")], lambda _node, _shell: True, 60.0)
 
 

@@ -3,7 +3,7 @@
     picluster upgrade               install this machine's version on every node
     picluster upgrade --dry-run     only show the plan
 
-From 0.9.0 on, the nodes are upgraded one at a time, and those that hold an address go last. If a node is unhealthy
+From 0.10.0 on, the nodes are upgraded one at a time, and those that hold an address go last. If a node is unhealthy
 after its upgrade, or an app does not answer again, the others keep their version. An older cluster is upgraded in
 one go, and its apps stop meanwhile. After an interruption, run the command again. See docs/guides/nodes.md.
 

@@ -48,12 +48,10 @@ def test_the_data_of_an_image_survives_an_upgrade_from_0_9_0_and_a_power_cut(sta
                 move(stage, name, node)  # each Pi gets files of its own
             ids = {name: read_id(stage, name) for name in ("notes", "diary")}
             stage.environment = today
-            run(stage, "upgrade", "--yes")
+            refused = stage.picluster("upgrade", "--yes", code=2, most_s=COMMAND_S)
             until_served(stage, ids)
-            plan = json.loads(stage.picluster("up", "--dry-run", "--json", code=None, most_s=COMMAND_S).text)["plan"]
-            [refusal] = plan["refusals"]
-            assert (refusal["code"], refusal["subject"]) == ("data-elsewhere", "diary")
-            [advised] = re.findall(r"(\[volumes\S+) with (.*) and (.*)", refusal["way"])
+            words = " ".join(refused.screen.split())
+            [advised] = re.findall(r'(\[volumes\.diary\S*) with (nodes = \[.*?\]) and (keep = ".*?")', words)
             inventory.write_text(inventory.read_text() + "\n".join(advised) + "\n")
         until_served(stage, ids)
         assert stage.pi("pi2").run("cat", "/var/lib/picluster-containers/notes/data/id") not in ("", ids["notes"])

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 
 from picluster import __version__
 from picluster.core.unit_steps import RUNTIME
+from picluster.provision.migrations import NEIGHBOUR
 from tests.docker_judge import images as probe_images
 from tests.machines.support.fresh import WEB, fresh, holder, holding, new, put_cards_in
 from tests.machines.support.image_server import ENDS, PORT, Images, serving
@@ -170,7 +171,7 @@ def test_nodes_and_secrets_of_0_1_0(stage):
 
 
 @fresh(3, powered=False, prepared=True, most_s=1200.0)
-def test_a_rolling_upgrade_from_0_9_0_goes_on_after_a_power_cut(stage):
+def test_a_rolling_upgrade_from_the_neighbour_goes_on_after_a_power_cut(stage):
     def interrupt(places):
         append(stage, "last")
         [successor] = {"pi1", "pi2"} - {holding(stage)}
@@ -178,15 +179,24 @@ def test_a_rolling_upgrade_from_0_9_0_goes_on_after_a_power_cut(stage):
         until_served(stage, "1kept2last", places)
         assert len(list_running_pis(stage)) == 1
 
-    upgrade_after_an_update(stage, "0.9.0", interrupt)
+    upgrade_after_an_update(stage, NEIGHBOUR, interrupt)
 
 
 @fresh(3, powered=False, prepared=True, most_s=1200.0)
 def test_an_upgrade_in_one_go_from_0_5_0_goes_on_after_a_power_cut(stage):
+    upgrade_in_one_go(stage, "0.5.0")
+
+
+@fresh(3, powered=False, prepared=True, most_s=1200.0)
+def test_an_upgrade_in_one_go_from_0_9_0_goes_on_after_a_power_cut(stage):
+    upgrade_in_one_go(stage, "0.9.0")
+
+
+def upgrade_in_one_go(stage, version):
     def interrupt(_places):
         for command in (("up", "--yes"), ("stop", "notes"), ("backup",)):
             assert "picluster upgrade" in " ".join(stage.picluster(*command, code=2).text.split())
-        stage.pi("pi3").run("sync")  # that release leaves a new backup in the page cache
+        stage.pi("pi3").run("sync")  # 0.5.0 leaves a new backup in the page cache
         stage.world.cut("pi3")
         assert "needs all Pis" in " ".join(stage.picluster("upgrade", "--yes", code=2, most_s=COMMAND_S).text.split())
         stage.world.boot_all()
@@ -194,7 +204,7 @@ def test_an_upgrade_in_one_go_from_0_5_0_goes_on_after_a_power_cut(stage):
         assert "apps and addresses stop" in pull_plug_during_upgrade(stage, holding(stage))
         assert list_running_pis(stage) == []
 
-    upgrade_after_an_update(stage, "0.5.0", interrupt)
+    upgrade_after_an_update(stage, version, interrupt)
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
