@@ -1,4 +1,4 @@
-"""Format 1 of the nodes' inventory names the files of apps in comments. Nodes with 0.9.0 read no other format."""
+"""Format 1 of the nodes' inventory names the files of apps in comments. Releases before 0.10.0 have stored no other format."""
 
 from __future__ import annotations
 

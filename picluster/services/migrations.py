@@ -1,4 +1,4 @@
-"""Converts what earlier releases have stored of services, and writes the inventory for nodes that still have 0.9.0.
+"""Converts what earlier releases have stored of services.
 
 In format 1 of the inventory, a container's settings are Podman's options. What those cannot say is in annotations among
 them, and the layer is a mount at `STORED_TARGET`.
@@ -9,12 +9,10 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from dataclasses import asdict, replace
-from functools import lru_cache
 
 from picluster.core.model.containers import Container, Host, Links, Network
 from picluster.core.model.serialization import from_plain
 from picluster.core.unit_steps import RUNTIME
-from picluster.inventory.loader import FORMAT_LINE
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.stored import StoredInventory, Table
 from picluster.services.containers.podman_command import spell_options
@@ -56,14 +54,6 @@ def _read_annotation(network: Network, name: str, value: str) -> Network:
     if name == HOSTS:
         return replace(network, implied_hosts=tuple(Host(*host.split(":", 1)) for host in value.split()))
     raise ValueError("it is not picluster's")
-
-
-@lru_cache(maxsize=4)
-def convert_to_format_1(content: bytes) -> bytes:
-    if not content.startswith(FORMAT_LINE.encode()):
-        return content
-    stored = StoredInventory.read(content.decode(errors="surrogateescape"))
-    return spell_containers(stored).to_text().encode(errors="surrogateescape")
 
 
 def spell_containers(stored: StoredInventory) -> StoredInventory:

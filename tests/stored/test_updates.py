@@ -20,7 +20,6 @@ from picluster.provision.remote.places import INVENTORY
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import STAMPS, PartKind, Version, stamp_name
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory
-from picluster.services.migrations import convert_to_format_1
 from picluster.services.updates.system import actions, program
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.updater import list_update_services
@@ -29,6 +28,7 @@ from picluster.volumes.system.data_versions import installed_version
 from tests.controller.keys.home import Edition, Home, make_cards
 from tests.provision.remote.stage import Pretended
 from tests.stored.archives import list_releases, unpack
+from tests.support.format_1 import convert_to_format_1
 
 UPDATE_ID = "20261118-110640"
 STORE = "/var/lib/containers/storage/overlay-images"
@@ -169,7 +169,7 @@ def test_the_owners_unchanged_folder_is_the_installed_version(tmp_path, release)
         assert {part.kind for part in differing} == {PartKind.IMAGE}, group
 
 
-def test_a_node_with_0_9_0_gets_the_sections_that_its_own_controller_wrote(tmp_path):
+def test_todays_sections_compare_equal_to_those_that_0_9_0_has_stored(tmp_path):
     stored = unpack("updates", "0.9.0", tmp_path)
     inventory, content = read_for_nodes(stored / "desk/home.toml")
     converted = StoredInventory.read(convert_to_format_1(content).decode())

@@ -28,7 +28,6 @@ from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.verdict import find_service_needing_up
-from picluster.controller.migrations import fit_to_installed
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
@@ -209,8 +208,6 @@ class _NodePush:
         )
         if facts.units.get(UNIT) is None or facts.units[UNIT].load == "not-found":
             return _StateBeforePush(facts, PushResult(set_up=False, lived=False))
-        content = fit_to_installed(self._files.text, [file_text_of(facts, self._inventory_file.path)])
-        self._inventory_file = replace(self._inventory_file, content=content)
         self._refuse_foreign_or_newer_agent(facts)
         self._refuse_unsafe_edits(facts)
         self._refuse_old_software(facts, shell)

@@ -37,7 +37,6 @@ from picluster.controller.edits.requests import (
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
 from picluster.controller.edits.volume_users import list_installed_users
-from picluster.controller.migrations import fit_to_installed
 from picluster.controller.protection_costs import describe_edit_costs, find_backup_move
 from picluster.core.app_marks import AppPlace
 from picluster.core.model.inventory import Inventory, Node
@@ -216,13 +215,12 @@ class EditGuard:
         if not verdict.nodes:
             return False
         if verdict.carries:
-            text = fit_to_installed(self.text.encode(), (holdings.text for holdings in situation.seen.values())).decode()
             names = [
                 volume.name for carry in verdict.carries if not carry.folders for volume in (carry.home.volume, carry.to)
             ]
             try:
                 self._run_step(
-                    verdict.nodes, lambda node: SwitchVolumes(self.who, names, text, self._list_source_disks(node))
+                    verdict.nodes, lambda node: SwitchVolumes(self.who, names, self.text, self._list_source_disks(node))
                 )
             except ProvisionError as error:
                 raise ProvisionError(f"{error}\n{self._describe_unfinished_edit()}") from error

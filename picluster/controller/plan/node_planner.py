@@ -8,7 +8,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
-from picluster.controller.migrations import fit_to_nodes
 from picluster.controller.plan.desired_state import build_fact_question, list_desired_resources
 from picluster.controller.plan.preflight import describe_lack_of_space, find_obstacle, list_node_notes
 from picluster.core.frozen import frozen_dataclass
@@ -126,12 +125,9 @@ class NodePlanner:
     def prepare(self, facts: Mapping[str, Facts]) -> None:
         """Remember the facts, and find the wheels and container images for the nodes that have none yet.
 
-        Both are stored by node, so later calls only update that node's facts. An earlier format of the inventory stays for
-        the whole run, whose last check would otherwise find a difference on the nodes that it has just upgraded.
+        Both are stored by node, so later calls only update that node's facts.
         """
         self._facts |= facts
-        text = fit_to_nodes(self._material.inventory_text, self._facts, self._inventory.node_names)
-        self._material = replace(self._material, inventory_text=text)
         missing = {name: node_facts for name, node_facts in facts.items() if name not in self._wheels}
         if missing:
             self._wheels |= self._software(missing)

@@ -13,9 +13,9 @@ from picluster.inventory.stored import StoredInventory, load_installed
 from picluster.provision.secrets import Secrets
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.install.service_files import read_service_files
-from picluster.services.migrations import convert_to_format_1
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
+from tests.support.format_1 import convert_to_format_1
 from tests.support.tables import cases
 
 pytestmark = pytest.mark.slow

@@ -1,37 +1,29 @@
-"""The nodes' inventory describes containers by their fields, and keeps format 1 while a node has picluster 0.9.0."""
+"""The nodes' inventory describes containers by their fields, and says the same as one that is stored in format 1."""
 
 import subprocess
 import sys
 import tomllib
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 import picluster
 from picluster.controller.cluster.installed_inventory import find_installed_services
 from picluster.controller.edits.outdated_copies import digest_inventory
-from picluster.controller.migrations import fit_to_installed, fit_to_nodes
-from picluster.controller.plan.commands.node_material import prepare_material
-from picluster.controller.plan.node_planner import NodePlanner
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed, read_app_files
-from picluster.provision.facts import AgentFact, Facts, FileFact
 from picluster.provision.remote.places import INVENTORY
-from picluster.provision.secrets import open_secrets
 from picluster.provision.steps import Write
 from picluster.services.containers.private_values import collect_all_values, load_revealed
-from picluster.services.migrations import convert_to_format_1
-from tests.controller.keys.home import Edition, make_cards, run_up
-from tests.provision.example_nodes import MATERIAL
+from tests.controller.keys.home import Edition, run_up
 from tests.services.private.example import MARK, Example
 from tests.services.private.test_hidden_values import hold
+from tests.support.format_1 import convert_to_format_1
 
-NODES = ("pi1", "pi2", "pi3")
 BOX = '[cluster]\nname = "home"\n[nodes.pi1]\n[services.box]\nimage = "box"\nrun = "everywhere"\n'
 
 
@@ -88,58 +80,6 @@ def test_the_change_of_format_is_no_edit_and_touches_no_service(example, typed):
     assert {change.part for plan in plans for change in plan.changes if change.steps} == {"agent"}
     run_up(edition, example.nodes)
     assert example.nodes["pi3"].files[INVENTORY].content == typed
-
-
-@pytest.mark.parametrize(
-    ("nodes", "wanted"),
-    [
-        (["new", "new", "new"], 2),
-        (["0.9.0 1", "0.9.0 1", "0.9.0 1"], 1),
-        (["0.10.0 1", "0.10.0 1", "0.9.0 1"], 1),
-        (["0.10.0 1", "0.10.0 1", "not restarted"], 1),
-        (["0.10.0 1", "0.10.0 1"], 1),
-        (["0.10.0 1", "0.10.0 1", "0.10.0 1"], 2),
-        (["0.10.0 2", "0.10.0 2"], 2),
-        (["0.10.0 2", "0.10.0 2", "0.9.0 1"], 1),
-    ],
-)
-def test_format_2_waits_for_all_nodes(typed, nodes, wanted):
-    """Each node that answers has its release and its format."""
-    contents = {1: convert_to_format_1(typed), 2: typed}
-
-    def make_facts(name, state):
-        if state == "new":
-            return Facts()
-        if state == "not restarted":
-            return replace(make_facts(name, "0.10.0 1"), agent=AgentFact("0.9.0", name, "home", 1, ""))
-        release, number = state.split()
-        return Facts(software=f"{release}+src0a", files={INVENTORY: FileFact("", 0o644, "root:root", contents[int(number)])})
-
-    facts = {name: make_facts(name, state) for name, state in zip(NODES, nodes, strict=False)}
-    assert fit_to_nodes(typed, facts, NODES) == contents[wanted]
-
-
-def test_a_run_that_upgrades_the_nodes_keeps_its_format_and_the_next_one_changes_it(example, typed):
-    inventory = read_for_nodes(example.path)[0]
-    session = SimpleNamespace(path=example.path, secrets=open_secrets(example.path))
-    material = prepare_material(session, inventory, typed, lambda _text: None, dry_run=False)
-
-    def plan_inventory(planner, release):
-        facts = {one.name: planner.gather(one, make_cards()[one.name].answer) for one in inventory.nodes}
-        facts = {name: replace(one, software=release) for name, one in facts.items()}
-        planner.prepare(facts)
-        steps = planner.plan(inventory.node("pi3"), facts["pi3"]).steps
-        return next(step.content for step in steps if isinstance(step, Write) and step.path == INVENTORY)
-
-    first, second = (NodePlanner(inventory, material, lambda facts: dict.fromkeys(facts, MATERIAL.wheels)) for _ in range(2))
-    assert plan_inventory(first, "0.9.0") == plan_inventory(first, "0.10.0") == convert_to_format_1(typed)
-    assert plan_inventory(second, "0.10.0") == typed
-
-
-def test_a_push_without_software_keeps_the_format(typed):
-    earlier = convert_to_format_1(typed)
-    assert fit_to_installed(typed, [typed.decode(), ""]) == typed
-    assert fit_to_installed(typed, [typed.decode(), earlier.decode()]) == earlier
 
 
 @pytest.mark.parametrize("convert", [bytes, convert_to_format_1])
