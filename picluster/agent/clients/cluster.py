@@ -40,7 +40,6 @@ from picluster.core.model.timing import grant_length_ns
 from picluster.core.texts.services import describe_refusal
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
-from picluster.failover.wire.releases import find_wire_support
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.pool import NodePool, Outcome, Task
 from picluster.provision.nodes.progress import Progress, ProgressKind
@@ -150,22 +149,14 @@ class Cluster(Agents):
     def _choose_default_node(self) -> str:
         """Return the node whose agent is asked when any agent will do. Raises ControlError if none answers.
 
-        Prefers the agent that knows most services; then the one with most living voters; then one that knows the owners of
-        orders.
+        Prefers the agent that knows most services; then the one with most living voters.
         """
         snapshots = {name: status.cluster for name, status in self.fetch_statuses().items()}
         if not snapshots:
             raise ControlError(
                 f"no agent responds: {'; '.join(f'{name}: {why}' for name, why in self.silent_nodes.items())}"
             )
-        return max(
-            snapshots,
-            key=lambda name: (
-                len(snapshots[name].services),
-                len(snapshots[name].quorum.alive),
-                any(node.name == name and find_wire_support(node.version).stop_owners for node in snapshots[name].nodes),
-            ),
-        )
+        return max(snapshots, key=lambda name: (len(snapshots[name].services), len(snapshots[name].quorum.alive)))
 
     def try_snapshot(self, node: str) -> ClusterSnapshot | None:
         """Return the cluster as the node's agent sees it; None if the agent does not answer."""

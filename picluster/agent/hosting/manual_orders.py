@@ -63,5 +63,4 @@ class ServiceOrders:
 
 
 def _rank_order(order: ServiceOrder) -> tuple[int, str, bool, bool]:
-    """Return the key by which orders compete. Agents before 0.10.0 pass an order on without its owner."""
     return order.number, order.owner.identity if order.owner else "", order.stopped, order.lasting

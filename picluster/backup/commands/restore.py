@@ -190,25 +190,23 @@ def hold_service_on_node(
 
     Without this, the address of a service that cannot start goes from node to node, or stays on one without its data. Yields
     this command's identity if it has stopped the service, and whether the node has to end that stop. It leaves those of
-    the user and of a recovery. A node before 0.10.0 gets no identity, and uses ordinary orders.
+    the user and of a recovery.
     """
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
     from picluster.services.orders.control import get_service_view  # noqa: PLC0415  as above
-    from picluster.services.orders.owned_stop import OwnedStop, Purpose, list_older_nodes  # noqa: PLC0415  as above
+    from picluster.services.orders.owned_stop import OwnedStop, Purpose  # noqa: PLC0415  as above
 
     agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
     agents.skip_nodes(other.name for other in data_nodes.nodes if other.name not in listings)
-    snapshot = agents.fetch_snapshot()
-    view = get_service_view(snapshot, service.name)
+    view = get_service_view(agents.fetch_snapshot(), service.name)
     is_in_recovery = view.stopped_for is not None and view.stopped_for.identity == agents.identity
-    identity = "" if node in list_older_nodes(snapshot) else agents.identity
     if view.runs_on or not service.address or not service.moving_volumes or node not in listings:
-        yield identity if is_in_recovery else "", False
+        yield agents.identity if is_in_recovery else "", False
         return
     with OwnedStop(agents, "restore", Purpose.USE_DATA) as stop:
         stop.stop([service.name])
         bring_address(agents, service.address, node)
-        yield identity, not view.stopped
+        yield agents.identity, not view.stopped
 
 
 def build_restore_question(service: Service, version: Version, node: str, destination: Destination) -> str:

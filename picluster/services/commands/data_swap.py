@@ -54,9 +54,9 @@ def swap_data(
     swap = SwapIn(identify_controller(), volume.path, volume.is_copied, folders, replaced_folder, writer, containers)
     stop = OwnedStop(cluster, command, Purpose.USE_DATA, show_progress)
 
-    def stage_and_swap(host: Node, login: Shell) -> list[str]:
+    def stage_and_swap(_node: Node, login: Shell) -> list[str]:
         """Stage the new data on the node and swap it into the volume. After a failure, discard what was staged."""
-        shell = stop.guard(host.name, login)
+        shell = stop.guard(login)
         with open_volume(shell, volume, volume_user.name):
             try:
                 stage(shell)

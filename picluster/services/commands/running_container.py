@@ -152,7 +152,7 @@ def send_to_node(session: Session, name: str, request: NodeRequest[Value], stop:
     """Raises ProvisionError, also if the request needs a `stop` that has ended."""
 
     def send_request(_node: Node, shell: Shell) -> Value:
-        return send(stop.guard(name, shell) if stop else shell, request)
+        return send(stop.guard(shell) if stop else shell, request)
 
     nodes = [node for node in session.inventory.nodes if node.name == name]
     if not (outcome := session.pool.run_on_each(nodes, send_request, math.inf, quietly=True)[name]).ok:

@@ -2,7 +2,7 @@
 
     with OwnedStop(cluster, "services copy", Purpose.USE_DATA) as stop:
         stop.stop(names)                      nothing else can start them now
-        send(stop.guard(node, shell), …)      refused if the stop has ended, and delays its end
+        send(stop.guard(shell), …)            refused if the stop has ended, and delays its end
         stop.end_and_wait()                   those that ran before run again
 
 The command needs no cleanup of its own. Its login on each node keeps a lock, and the agents end the stop when all are gone.
@@ -20,7 +20,6 @@ from picluster.agent.requests import EndOwnedOrder, GiveOwnedOrder, StartService
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, name_work_lock
 from picluster.errors import ControlError, PiclusterError
-from picluster.failover.wire.releases import find_wire_support
 from picluster.services.orders.control import (
     Show,
     Watch,
@@ -49,7 +48,7 @@ class Purpose(enum.Enum):
 class OwnedStop:
     """The orders that one command gives for its own work. Its methods raise PiclusterError.
 
-    If only nodes before 0.10.0 have a service, it gets ordinary orders, which nothing but `end` takes back.
+    If no node of a service can be asked, it gets ordinary orders, which nothing but `end` takes back.
     """
 
     def __init__(self, agents: Agents, command: str, purpose: Purpose, show: Show = lambda _text: None) -> None:
@@ -58,7 +57,6 @@ class OwnedStop:
         self._owner = agents.make_stop_owner(command, pins_address=purpose is Purpose.USE_DATA)
         self._locked: list[str] = []
         """The stopped services for which the nodes have lock files."""
-        self._older_nodes = set[str]()
         self._orders: dict[str, tuple[Sequence[str], bool]] = {}
         """For each order to take back: the nodes that got it, and whether the service was stopped before."""
 
@@ -118,11 +116,11 @@ class OwnedStop:
         """Return the files that a process on a node has to lock while it changes the data of the stopped services."""
         return [f"{LOCKS_DIR}/{name_work_lock(self._owner.identity, name)}" for name in self._locked]
 
-    def guard(self, node: str, shell: Shell) -> Shell:
-        """Return a shell on the node whose commands and requests hold the work locks, and fail if the stop has ended."""
+    def guard(self, shell: Shell) -> Shell:
+        """Return a shell whose commands and requests hold the work locks, and fail if the stop has ended."""
         from picluster.provision.nodes.calls import LockingShell  # noqa: PLC0415  a node needs no SSH
 
-        return shell if node in self._older_nodes else LockingShell(shell, self.list_work_locks())
+        return LockingShell(shell, self.list_work_locks())
 
     def _undo_ordinary_order(self, name: str, *, was_stopped: bool) -> bool:
         """Return whether the service stays stopped. Only the user's stops are stored on the cards."""
@@ -139,11 +137,10 @@ class OwnedStop:
 
         snapshot = self._agents.wait(is_free, JUST_ENDED_S)
         refuse_if_busy(snapshot, names, self._owner.identity)
-        self._older_nodes = list_older_nodes(snapshot)
-        newer_nodes = {node.name for node in snapshot.nodes if node.version} - self._older_nodes
+        heard_nodes = {node.name for node in snapshot.nodes if node.version}
         unreachable = set[str]()
         for view in (get_service_view(snapshot, name) for name in names):
-            able = (report.node for report in view.nodes if report.node in newer_nodes)
+            able = (report.node for report in view.nodes if report.node in heard_nodes)
             if nodes := [node for node in able if self._agents.can_ask(node)]:
                 if takes_over or not view.stopped_for:
                     was_stopped = view.stopped_for.then_stopped if view.stopped_for else view.stopped
@@ -179,8 +176,3 @@ class OwnedStop:
             if not views[-1].runs_on and not views[-1].is_side_part:
                 break
         return views
-
-
-def list_older_nodes(snapshot: ClusterSnapshot) -> set[str]:
-    """Return the nodes whose release knows no owners. They obey an owned order, but have no locks and do not protect it."""
-    return {node.name for node in snapshot.nodes if node.version and not find_wire_support(node.version).stop_owners}

@@ -207,7 +207,7 @@ class VolumeFiles:
         nodes = [node for node in self._inventory.nodes if node.name == name]
 
         def send_request(_node: Node, shell: Shell) -> FileAnswer:
-            return send(self._stop.guard(name, shell), request)
+            return send(self._stop.guard(shell), request)
 
         outcome = self._pool.run_on_each(nodes, send_request, math.inf, quietly=True)[name]
         if outcome.value is None:

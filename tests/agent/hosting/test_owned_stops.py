@@ -47,8 +47,6 @@ class ObedientExecutor(Executor):
 class Home(House):
     def __init__(self, folder):
         self.folder = folder
-        self.older = set()
-        """The nodes that commands take for ones of 0.9.0."""
         self.logins = ExitStack()
         super().__init__()
         self.until_held()
@@ -77,7 +75,6 @@ class Home(House):
             node = only_to or node or min({*NAMES} - self.off)
             if node in self.off:
                 raise ControlError(f"{node} is off")
-            assert not (node in self.older and "owned" in request["do"])
             server = ControlServer(self.agents[node], None, Reloads(dict, dict))
             try:
                 answer = server._handle_request(0, read_request(dict(request), KINDS)) or {}
@@ -85,8 +82,6 @@ class Home(House):
                 raise ControlError(str(error)) from error
             if "lock" in answer and not only_to:
                 fcntl.flock(self.logins.enter_context((self.folder / node / answer["lock"]).open()), fcntl.LOCK_SH)
-            for view in answer["status"]["cluster"]["nodes"] if "status" in answer else ():
-                view["version"] = "0.9.0" if view["name"] in self.older else view["version"]
             return answer
 
         client = Agents(send, lambda seconds: self.run(seconds * 1_000), lambda: self.clock.ns / SECOND)
@@ -248,11 +243,11 @@ def test_a_dependency_that_the_command_has_started_stops_again(home, end):
     assert (home.running, home.view().order_stored_on) == ([], NAMES)
 
 
-# ── beside nodes of 0.9.0 ───────────────────────────────────────────────────────────────────────────────────────────────
+# ── orders from a node that has missed the stop ─────────────────────────────────────────────────────────────────────────
 
 
-def hear_from_older_node(home, *, later_by, stopped):
-    """Such a node drops the owner, and accepts any order."""
+def hear_order(home, *, later_by, stopped):
+    """The order has no owner, as when a user has given it behind a partition."""
     number = home.agents["pi1"].services._kept_orders.get_latest_order("home").number + later_by
     for agent in home.agents.values():
         summary = agent.services.reporter.build_summary(home.clock.ns)
@@ -261,13 +256,12 @@ def hear_from_older_node(home, *, later_by, stopped):
     home.run(2_000)
 
 
-def test_an_older_node_neither_hides_the_owner_nor_starts_the_service_under_its_work(home):
-    home.older = {"pi3"}
+def test_another_order_neither_hides_the_owner_nor_starts_the_service_under_its_work(home):
     stop = home.begin()
-    hear_from_older_node(home, later_by=0, stopped=True)
+    hear_order(home, later_by=0, stopped=True)
     assert home.view().stopped_for
     with home.work(stop):
-        hear_from_older_node(home, later_by=1, stopped=False)
+        hear_order(home, later_by=1, stopped=False)
         assert (home.running, home.view().stopped_for.command) == ([], "restore")
         with pytest.raises(ControlError, match="in use"):
             home.connect("b2").ask("pi1", Move("web", "pi3", force=True))
@@ -277,13 +271,13 @@ def test_an_older_node_neither_hides_the_owner_nor_starts_the_service_under_its_
         pass
 
 
-@pytest.mark.parametrize("older", [("pi1",), NAMES])
 @pytest.mark.parametrize("is_stopped_meanwhile", [False, True])
-def test_a_command_works_on_an_older_node(home, older, is_stopped_meanwhile):
-    home.older = set(older)
-    stop = home.begin()
-    shell = object()
-    assert stop.guard("pi1", shell) is shell, "it has no lock files"
+def test_a_command_that_cannot_ask_the_nodes_of_a_service_gives_ordinary_orders(home, is_stopped_meanwhile):
+    agents = home.connect("a1")
+    agents.can_ask = lambda _node: False
+    stop = OwnedStop(agents, "restore", Purpose.USE_DATA)
+    stop.stop(["home"])
+    assert (home.running, stop.list_work_locks()) == ([], [])
     home.order(*[STOP] * is_stopped_meanwhile)
     stop.end_and_wait()
     home.run(1_000)

@@ -271,7 +271,7 @@ class FolderDelivery:
         volume = folders[0].volume
 
         def upload(folder: _Folder, login: Shell) -> None:
-            shell = stop.guard(folder.holder, login)
+            shell = stop.guard(login)
             with open_volume(shell, volume, service.name):
                 folder.upload(shell)
 
