@@ -16,7 +16,7 @@ class GetStatus(Request, do="status"):
     """Ask for the agent's state and its view of the cluster. The answer has `status` (`picluster.core.model.status`)."""
 
     nodes_only: bool = False
-    """Whether the view of the nodes is enough, which costs far less. Agents before 0.9.0 answer in full."""
+    """Whether the view of the nodes is enough, which costs far less."""
 
 
 class GetOwnServices(Request, do="own-services"):

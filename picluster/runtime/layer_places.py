@@ -11,7 +11,7 @@
 picluster 0.9.0 replaced layers without the owner's asking, and may have left these:
 
         current/replaces  a link to such a layer, whose link `reason` says why. `ps` names it while it exists
-        current/in-use    marks a container that has not ended since that release started it
+        current/in-use    a mark that nothing reads any more
         trial/            a fresh layer that was mounted in place of `current`. The next start sets it aside
         old-trial-TIME/   one on which the container has exited too. Only the owner deletes it
 
@@ -25,11 +25,8 @@ ASIDE_TIME = "%Y-%m-%d-%H%M%S"
 LEFTOVERS_PREFIX = f"{ASIDE_PREFIX}leftovers-"
 FRESH_REQUESTS = "/run/picluster-fresh"
 """A file with a container's name makes its next start on this node set the layer aside."""
-BY_OWNER = "owner"
-"""The text of such a file. The runtime of 0.9.0 reads it."""
 REASON = "reason"
 REPLACES = "replaces"
-IN_USE = "in-use"
 TRIAL = "trial"
 REMOVAL = " is removed from its layer"
 """The end of the line that the runtime logs for each leftover of a dead process."""

@@ -167,7 +167,7 @@ class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
 
 
 class DeleteReplacedByRestore(SoftwareRequest[None]):
-    """Delete one of the backups that `ListReplacedByRestores` lists. Nodes with 0.9.0 or earlier refuse."""
+    """Delete one of the backups that `ListReplacedByRestores` lists."""
 
     id: str
 

@@ -1,6 +1,5 @@
 """Only the owner gives a container a fresh layer. These use the real Podman and overlays."""
 
-import json
 import shutil
 import subprocess
 import tempfile
@@ -130,14 +129,6 @@ def test_nothing_that_0_9_has_noted_replaces_a_layer(app):
     (app.layers / "current/in-use").touch()
     (app.layers / "current/outdated").symlink_to("replica")
     assert (app.run("cat /note"), app.list_layers()) == ("mine\n", ["current"])
-
-
-def test_a_stop_leaves_no_sign_of_a_power_cut_for_a_node_of_0_9(app):
-    app.run(":")
-    (mark := app.layers / "current/in-use").touch()
-    settings = {"image": app.image, "podman": [], "preparations": [["layer", f"{app.volume}/./_layers/app", ""]]}
-    app.podman.run(app.podman.script.runtime, "clean-up", "app", content=json.dumps(settings).encode())
-    assert not mark.exists()
 
 
 def test_a_layer_that_cannot_be_mounted_waits_for_the_owner(app):

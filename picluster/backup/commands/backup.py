@@ -226,7 +226,6 @@ def list_here(service_names: Sequence[str], *, also: bool, as_json: bool) -> int
         ],
         "records": {name: to_plain(record) for name, record in node.records.read_all().items()},
         "damage": list_recorded_damage(node),
-        "knows_ids": True,  # or a controller with 0.9.0 names versions by their time
     }
     text_lines = [
         *describe_backup_list(summarise_listings({node.name: read_backup_listing(listing)})),

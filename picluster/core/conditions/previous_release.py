@@ -68,8 +68,3 @@ def parse_sentence(sentence: str) -> Reason:
     """Return the reason that a sentence stands for. An unknown sentence gets the code `OTHER`."""
     matches = ((code, re.fullmatch(pattern, sentence, re.DOTALL)) for code, pattern in _PATTERNS.items())
     return next((Reason(code, match.groups("?")) for code, match in matches if match), Reason(Code.OTHER, (sentence,)))
-
-
-def says_path_is_missing(error: str) -> bool:
-    """Return whether a node's error in a copy from a container says that the path does not exist."""
-    return "Check the path; container paths start at /" in error

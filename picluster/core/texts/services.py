@@ -192,7 +192,6 @@ def build_takeover_json(takeover: Succession) -> dict[str, Plain]:
         "text": describe_takeover(takeover) if takeover.successor or takeover.hindrance else "",
         "age_s": rehearsal.age_s if rehearsal else None,
         "ready_s": rehearsal.ready_ms / 1_000 if rehearsal and rehearsal.outcome is RehearsalOutcome.PASSED else None,
-        "fresh_layers": [],  # scripts for 0.9.0 may read it
         "lines": [*rehearsal.lines] if rehearsal else [],
     }
 

@@ -14,7 +14,7 @@ from picluster.core.portable.processes import capture, run
 from picluster.runtime.places import ANSWER_MARK, CONTAINER_MARK, FAILED_STARTS, HEALTH, LINKS_STATE, RUN_BEGAN, SILENCE_MARK
 from picluster.runtime.rules.leftovers import is_failed_start
 from picluster.runtime.system.card import make_room
-from picluster.runtime.system.layers.selection import locate_layers, mark_unused
+from picluster.runtime.system.layers.selection import locate_layers
 from picluster.runtime.system.migrations import has_podman_layer, take_podman_layer
 from picluster.runtime.system.notes import note_path, read_boot_clock_ns, read_text, remove_file, write_text
 from picluster.runtime.system.private_values import list_event_options
@@ -133,9 +133,6 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         has_not_started = not is_ordered and (run_s is None or os.environ.get("SERVICE_RESULT") == "timeout")
         may_be_layer = _note_outcome(name, settings, has_failed=has_exited_early or has_not_started)
         has_leftovers = may_be_layer and has_exited_early and exit_code != KILLED
-    layers = locate_layers(name, settings.layer)
-    with report_failure("the end of its run cannot be noted in its layer"):
-        mark_unused(layers)
     code = apply_database_logs(settings.database_logs)
     code = make_room(f"container-{name}.service") or code
     # This is last, since a large layer may take longer than the unit allows. Whoever has killed a container may have
@@ -143,7 +140,7 @@ def clean_up(name: str, settings: UnitSettings) -> int:
     if settings.layer and has_leftovers:
         from picluster.runtime.system.layers.leftovers import remove_leftovers  # noqa: PLC0415  few containers end so
 
-        remove_leftovers(name, layers)
+        remove_leftovers(name, locate_layers(name, settings.layer))
     return code
 
 

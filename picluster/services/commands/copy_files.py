@@ -16,7 +16,6 @@ from functools import partial
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
-from picluster.core.conditions.previous_release import says_path_is_missing
 from picluster.core.console.command import Command
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_lines, show_message
@@ -229,7 +228,7 @@ def send_copy_request(
     if outcome.value and summaries:
         return summaries[-1]
     reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or WAS_KILLED
-    is_missing = any(summary.is_missing for summary in summaries) or says_path_is_missing(reason)
+    is_missing = any(summary.is_missing for summary in summaries)
     raise (MissingPathError if is_missing else PiclusterError)(f"the copy failed on {node.name}: {reason}")
 
 

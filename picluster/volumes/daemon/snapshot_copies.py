@@ -32,7 +32,7 @@ from picluster.volumes.daemon.volume_lease import LeaseState
 from picluster.volumes.migrations import choose_identity
 from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
-from picluster.volumes.rules.lineage import PROTOCOL, Holding, Lineage, is_loss_within_keep, is_same_identity
+from picluster.volumes.rules.lineage import Holding, Lineage, is_loss_within_keep, is_same_identity
 from picluster.volumes.rules.messages import (
     ListSnapshots,
     Noted,
@@ -301,7 +301,7 @@ class SnapshotCopies:
                 self._received_ns[volume.name] = self._node.now_ns()
                 self._checks.trust(volume)
                 self._last_changes.settle(volume)
-            return Snapshots(tuple(snapshot_names), spooled=files.get_spooled_snapshot(volume), protocol=PROTOCOL)
+            return Snapshots(tuple(snapshot_names), spooled=files.get_spooled_snapshot(volume))
 
     def _check_room(self, volume: Volume, offer: OfferSnapshot) -> None:
         """Raise VolumeFullError before a transfer that would fail for lack of space, as the last ones did."""

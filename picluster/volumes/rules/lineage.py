@@ -21,7 +21,6 @@ from picluster.volumes.rules.record import Record, epoch_of
 from picluster.volumes.rules.snapshots import is_before, sort_snapshot_names, turn_of
 
 MOST_ANCESTORS = 32
-PROTOCOL = 1
 
 
 @frozen_dataclass
@@ -77,8 +76,6 @@ class Holding:
     """The last of its snapshots, if that is only in its spool. The next difference should rest on the one before."""
     bases: tuple[str, ...] = ()
     """The snapshots that the node keeps only for the spools of other nodes."""
-    protocol: int = 0
-    """Only a sender with 0.9.0 reads this: without a 1, it neither packs its streams nor lets them be spooled."""
 
     @property
     def applied_snapshots(self) -> tuple[str, ...]:

@@ -103,10 +103,9 @@ def test_no_link_is_followed(node, files, path):
     ("lines", "is_missing"),
     [
         (('{"is_missing": true}', "/a: in any words"), True),
-        (("/a: No such file or directory. Check the path; container paths start at /",), True),
         (("/a: Permission denied",), False),
     ],
-    ids=["code", "0.9.0", "another failure"],
+    ids=["code", "another failure"],
 )
 def test_a_node_tells_that_a_path_is_missing(node, lines, is_missing):
     request = CopyRequest(CopyOrder("app", "/a", is_upload=False), True)

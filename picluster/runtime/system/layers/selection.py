@@ -14,7 +14,7 @@ from pathlib import Path
 
 from picluster.core.portable.atomic import replace_link
 from picluster.core.portable.processes import run
-from picluster.runtime.layer_places import ASIDE_PREFIX, ASIDE_TIME, FRESH_REQUESTS, IN_USE, ON_CARD, SET_ASIDE, TRIAL
+from picluster.runtime.layer_places import ASIDE_PREFIX, ASIDE_TIME, FRESH_REQUESTS, ON_CARD, SET_ASIDE, TRIAL
 from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.layer_choice import (
     ANY_SETTINGS,
@@ -71,14 +71,6 @@ def replace_layer(layers: str) -> None:
     os.rename(draft, f"{layers}/{CURRENT}")
     with open_folder(layers) as folder:
         folder.sync()
-
-
-def mark_unused(layers: str) -> None:
-    """Remove the mark of a start by 0.9.0. A node with that release would take it for a power cut, and might replace the
-    layer."""
-    if layer := find_folder(f"{layers}/{CURRENT}"):
-        with layer:
-            remove_file(layer / IN_USE)
 
 
 def end_trial(layers: str) -> None:

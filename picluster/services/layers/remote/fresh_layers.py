@@ -13,7 +13,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.places import classify_mounts, locate_in_volume
-from picluster.runtime.layer_places import BY_OWNER, FRESH_REQUESTS
+from picluster.runtime.layer_places import FRESH_REQUESTS
 from picluster.services.layers.remote.layer_usage import find_layer_on_card
 from picluster.volumes.remote import swap
 
@@ -61,7 +61,7 @@ def request_fresh_layer(node: Node, place: LayerPlace, update_mark: str, *, dele
     """The container has to be stopped. With `deletes`, its volume has to be open, and the file `update_mark` absent."""
     request = node.locate(f"{FRESH_REQUESTS}/{place.service}")
     request.parent.mkdir(parents=True, exist_ok=True)
-    request.write_text(BY_OWNER)
+    request.touch()
     if not deletes:
         return
     if (layer := _find_layer(node, place)) is None:
