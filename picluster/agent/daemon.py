@@ -71,7 +71,6 @@ from picluster.core.model.messages import (
     Fragment,
     Heartbeat,
     HeldAddresses,
-    Ignored,
     Probe,
     Services,
 )
@@ -316,7 +315,7 @@ class Agent:
                 with self._effects.batch():
                     for message in received.message.messages:
                         self._carry_out(self.member.receive(clock.now_ns(), received.sender, received.incarnation, message))
-            elif not isinstance(received.message, Heartbeat | HeldAddresses | Fragment | Probe | Ignored):
+            elif not isinstance(received.message, Heartbeat | HeldAddresses | Fragment | Probe):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()
                 if not self.latency_meter.consume_answer(now_ns, received):

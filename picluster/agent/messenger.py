@@ -13,7 +13,7 @@ from random import Random
 
 from picluster import __version__
 from picluster.agent.observation.peer_events import PeerEvents
-from picluster.core.conditions.previous_release import format_node_note, parse_node_note
+from picluster.core.conditions.previous_release import parse_node_note
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import ALL_DESCRIPTORS, Datagrams
@@ -32,7 +32,6 @@ from picluster.core.model.messages import (
     Hearing,
     Heartbeat,
     HeldAddresses,
-    Ignored,
     Message,
     Probe,
     Services,
@@ -42,11 +41,10 @@ from picluster.errors import WireError
 from picluster.failover.configuration_step import supersedes
 from picluster.failover.membership.path_choice import Networks
 from picluster.failover.membership.peer_link import PeerLink, silent_after_ns
-from picluster.failover.wire import LONGEST_NOTE, Codec, Keyring, WireFault
+from picluster.failover.wire import Codec, Keyring, WireFault
 from picluster.failover.wire.body import MOST_BUNDLED
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
 from picluster.failover.wire.heartbeat import is_crowded
-from picluster.failover.wire.releases import find_wire_support
 
 OBSERVER_HINTS = 3
 """Endpoints that are tried for one dashboard: each costs a datagram a heartbeat, and anybody may say that it is one."""
@@ -168,9 +166,7 @@ class Messenger:
             peer_hearing = None if link.peer in covered_nodes else link.make_hearing(now_ns)
             hearings = common_hearings if peer_hearing is None else (peer_hearing, *common_hearings)
             message = replace(heartbeat, challenge=link.challenge, hearings=hearings)
-            if message.reasons and not _reads_reasons(now_ns, link):
-                message = replace(message, reasons=(), note=format_node_note(message.reasons, LONGEST_NOTE))
-            if held_fragments and link.version and find_wire_support(link.version).holds_apart:
+            if held_fragments and link.version:
                 message = replace(message, holds=(), are_holds_apart=True)
                 for fragment in held_fragments:
                     self.send(now_ns, link.peer, fragment)
@@ -231,7 +227,7 @@ class Messenger:
                 self.counters[fault] += 1
             elif isinstance(envelope.message, Fragment):
                 yield from self._add_fragment(now_ns, envelope, envelope.message)
-            elif not isinstance(envelope.message, Probe | Ignored):
+            elif not isinstance(envelope.message, Probe):
                 yield envelope
 
     def _add_fragment(self, now_ns: int, envelope: Envelope, fragment: Fragment) -> Iterator[Envelope]:
@@ -396,12 +392,6 @@ class Messenger:
                 del self.links[name]
                 self._events.forget_peer(name)
                 self._fragments.pop(name, None)
-
-
-def _reads_reasons(now_ns: int, link: PeerLink) -> bool:
-    """Return whether the peer is known to read the reasons in a heartbeat. A silent one may come back with 0.9.0."""
-    heartbeat = link.heartbeat
-    return heartbeat is not None and link.is_heard(now_ns) and find_wire_support(heartbeat.version).heartbeat_reasons
 
 
 def _convert_note(envelope: Envelope) -> Envelope:

@@ -148,7 +148,7 @@ class Heartbeat(HasReasons):
     challenge: int
     """A random number that a new incarnation of the receiver must echo before the sender accepts its datagrams."""
     note: str = ""
-    """The form of `reasons` for agents of 0.9.0. It exists only on the wire: `picluster.agent.messenger` converts it."""
+    """What agents of 0.10.0 may send in place of `reasons`. `picluster.agent.messenger` converts it."""
     holds: tuple[Held, ...] = ()
     hearings: tuple[Hearing, ...] = ()
     vitals: Vitals | None = None
@@ -198,7 +198,7 @@ class Services:
     doubted: tuple[str, ...] = ()
     """Other addresses, whose services may fail on the sender."""
     orders_in_use: tuple[ServiceOrder, ...] = ()
-    """The orders whose owners have a process on the sender. Sent from 0.10.0 on."""
+    """The orders whose owners have a process on the sender."""
 
 
 @frozen_dataclass
@@ -315,21 +315,13 @@ class Bundle:
     messages: tuple[Claim | Grant, ...]
 
 
-@frozen_dataclass
-class Ignored:
-    """The short report that agents of 0.9.0 send to a peer that they do not hear. It counts only as a datagram that has
-    arrived, since a gap in the sequence numbers would count as loss."""
-
-    data: bytes
-
-
 LeaseMessage = Claim | Grant | Refusal | Offer | Release
 """The messages that decide about the lease of an address."""
 FencingMessage = Unheard | Dead
 """The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
 Report = Services | DataReports | HeldAddresses
 """The messages that travel in fragments."""
-Message = Heartbeat | Report | Fragment | Connected | Probe | Bundle | Ignored | LeaseMessage | FencingMessage
+Message = Heartbeat | Report | Fragment | Connected | Probe | Bundle | LeaseMessage | FencingMessage
 
 
 @frozen_dataclass

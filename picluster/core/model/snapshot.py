@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.judgements import KINDS, Effect, Judgement, judge_kind, judge_reasons
-from picluster.core.conditions.previous_release import parse_node_note, parse_sentence
 from picluster.core.conditions.reasons import Code, Reason, ReportWithNote
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.local_names import LocalName
@@ -146,12 +145,6 @@ class NodeView(ReportWithNote):
     """The data that it has set aside, and that exists nowhere else."""
     reasons: tuple[Reason, ...] = ()
     """Why it is unfit or degraded."""
-
-    def __post_init__(self) -> None:
-        """An agent of 0.9.0 reports only the note."""
-        if self.note and not self.reasons:
-            object.__setattr__(self, "reasons", parse_node_note(self.note))
-        ReportWithNote.__post_init__(self)
 
     @property
     def condition_kind(self) -> ConditionKind | None:
@@ -418,15 +411,14 @@ class ClusterSnapshot:
     """Whether its source has stopped answering, so that this is only the last known state."""
     observer_fault: str = ""
     """Why nothing is known of the nodes, such as that the observer's computer has no network. `is_waiting` holds then."""
-    notice_reasons: tuple[Reason, ...] | None = None
-    """Those of `notices` that have a code. None: the snapshot is from an agent of 0.9.0."""
+    notice_reasons: tuple[Reason, ...] = ()
+    """Those of `notices` that have a code."""
     local_names: tuple[LocalName, ...] = ()
     """What the nodes announce by mDNS. `picluster.core.texts.links` puts these names into links."""
 
     def list_notices(self, code: Code) -> list[str]:
         """Return the notices that have this code."""
-        reasons = map(parse_sentence, self.notices) if self.notice_reasons is None else self.notice_reasons
-        return [str(reason) for reason in reasons if reason.code is code]
+        return [str(reason) for reason in self.notice_reasons if reason.code is code]
 
     def find_address(self, name: str | None) -> FloatingView | None:
         """Return the state of the floating address with this name, or None."""

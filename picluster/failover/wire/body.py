@@ -19,7 +19,6 @@ from picluster.core.model.messages import (
     Grant,
     Heartbeat,
     HeldAddresses,
-    Ignored,
     Message,
     Offer,
     Probe,
@@ -62,7 +61,6 @@ _KIND_GRANT = 3
 _KIND_REFUSAL = 4
 _KIND_RELEASE = 5
 _KIND_OFFER = 6
-_KIND_IGNORED = 7
 _KIND_UNHEARD = 8
 _KIND_DEAD = 9
 _KIND_CONNECTED = 11
@@ -141,13 +139,11 @@ def _write_grant(grant: Grant) -> tuple[int, bytes]:
     return _KIND_GRANT, _GRANT.pack(grant.number, grant.ask) + address
 
 
-def _write_report_or_fencing(message: Report | Fragment | Connected | Probe | Unheard | Dead | Ignored) -> tuple[int, bytes]:
+def _write_report_or_fencing(message: Report | Fragment | Connected | Probe | Unheard | Dead) -> tuple[int, bytes]:
     """Encode a message that is neither a heartbeat nor about a lease, and return the code of its kind and its bytes."""
     match message:
         case Services() | DataReports() | HeldAddresses():
             raise ValueError("a report has to be split into fragments")
-        case Ignored():
-            return _KIND_IGNORED, message.data
         case Fragment():
             return _KIND_FRAGMENT, write_fragment(message)
         case Connected():
@@ -248,7 +244,6 @@ _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_REFUSAL: _read_refusal,
     _KIND_RELEASE: _read_release,
     _KIND_OFFER: _read_offer,
-    _KIND_IGNORED: lambda body, offset: (Ignored(body[offset:]), len(body)),
     _KIND_UNHEARD: _read_unheard,
     _KIND_DEAD: _read_dead,
     _KIND_CONNECTED: read_connected,

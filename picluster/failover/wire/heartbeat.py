@@ -2,8 +2,8 @@
 
 If a heartbeat would be too long, hearings are left out first: about 50 fit with short names, 20 with the longest. A hash of
 the sequence number selects them, so that no regular step between the numbers of two heartbeats can omit the same hearing for
-ever. Held addresses that would displace anything are sent apart (`is_crowded`), except to an agent of 0.9.0. If they alone
-are too many there, vitals, reasons and previous holders are left out, and then addresses, selected in the same way.
+ever. Held addresses that would displace anything are sent apart (`is_crowded`). If a heartbeat has them all the same,
+vitals, reasons and previous holders are left out, and then addresses, selected in the same way.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Agents of this release and the real ones of 0.9.0 decide alike in one cluster, whatever this release's sentences say."""
+"""Agents of this release and the real ones of its neighbour decide alike in one cluster, whatever this release's sentences say."""
 
 import os
 import pickle
@@ -11,8 +11,9 @@ import pytest
 
 from picluster import __version__
 from picluster.core.conditions.reasons import SENTENCES
-from picluster.core.model.messages import Heartbeat, Ignored
+from picluster.core.model.messages import Heartbeat
 from picluster.failover.wire import Codec
+from picluster.provision.migrations import NEIGHBOUR
 from tests.agent.support import stepped_agent
 from tests.agent.support.workbench import MS
 from tests.support.releases import RELEASES, unpack_folder
@@ -38,7 +39,7 @@ class Cluster:
         }
         for name in NAMES:
             version = self.call(name, "start", name, more, links.get(name, CABLE))
-            assert version == ("0.9.0" if name in old else __version__)
+            assert version == (NEIGHBOUR if name in old else __version__)
 
     @staticmethod
     def _launch(stack, release):
@@ -91,7 +92,7 @@ class Cluster:
 def release(tmp_path_factory):
     place = tmp_path_factory.mktemp("release")
     for folder in ("picluster", "tests/__init__.py", "tests/agent/__init__.py", "tests/agent/support"):
-        unpack_folder(RELEASES["0.9.0"], folder, place)
+        unpack_folder(RELEASES[NEIGHBOUR], folder, place)
     return place
 
 
@@ -121,7 +122,7 @@ def test_a_node_whose_link_loses_packets_ranks_last(start, old):
     assert (cluster.list_holders(), verdict["successors"]) == (["pi2"], {"web": ("pi3", "pi1")})
     assert verdict["health"] == "degraded"
     last = cluster.list_messages(Heartbeat, "pi1", "pi2")[-1]
-    assert (bool(last.reasons), bool(last.note)) == (not old, bool(old))
+    assert (bool(last.reasons), bool(last.note)) == (True, False)
 
 
 @MIXES
@@ -164,12 +165,13 @@ def test_each_release_finds_the_codes_in_the_status_of_the_other(start, old):
     assert all(codes == {"pi1": ["address-outside"], "pi2": [], "pi3": []} for codes in cluster.judge()[1])
 
 
-def test_the_short_report_to_a_silent_peer_is_neither_damage_nor_loss(start):
-    cluster = start(("pi1",), '[services.home]\nunit = "home.service"\naddress = "web"\n')
+@pytest.mark.parametrize("old", [("pi1",), ("pi2",)], ids=["the sender is old", "the receiver is old"])
+def test_a_peer_that_is_not_heard_gets_the_codes(start, old):
+    cluster = start(old, '[addresses.far]\naddress = "10.78.0.100"\ncandidates = ["pi1"]\n')
     cluster.run(6)
-    assert cluster.judge()[0]["reporters"] == {"home": list(NAMES)}
     cluster.loss = lambda *ends: ends == ("pi2", "pi1")
     cluster.run(10)
-    assert cluster.list_messages(Ignored, "pi1", "pi2")
+    last = cluster.list_messages(Heartbeat, "pi1", "pi2")[-1]
+    assert (bool(last.note), bool(last.reasons)) == ("pi1" in old, "pi1" not in old)
+    assert "address-outside" in cluster.call("pi2", "judge", cluster.call("pi2", "report"))["codes"]["pi1"]
     assert cluster.call("pi2", "count_dropped").keys() <= {"not-believed"}
-    assert cluster.call("pi2", "measure_loss", "pi1") == 0

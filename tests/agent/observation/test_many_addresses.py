@@ -8,7 +8,6 @@ import pytest
 from picluster.agent import daemon
 from picluster.core.model.events import EventKind
 from picluster.core.model.vitals import Vitals
-from picluster.failover.wire import heartbeat
 from picluster.failover.wire.fragments import Reassembly
 from tests.agent.support.fleet import ADDRESSES, SWITCH, Fleet, held_by
 
@@ -104,12 +103,3 @@ def test_a_heartbeat_counts_as_lost_once_its_addresses_are_too_old(monkeypatch):
     fleet.go_on(3 * SECOND)
     agent = fleet.boards["pi3"].agent
     assert agent.ports.clock.now_ns() - agent.messenger.links["pi1"].heartbeat_ns > SECOND
-
-
-def test_the_previous_release_gets_as_many_addresses_as_fit_into_its_heartbeat(monkeypatch):
-    monkeypatch.setattr(daemon, "__version__", "0.9.0")
-    monkeypatch.setattr(heartbeat, "_ALL_FLAGS", 15)
-    fleet = settled(60, 12)
-    messenger = fleet.boards["pi3"].agent.messenger
-    assert 25 < len(messenger.links["pi1"].heartbeat.holds) < 60
-    assert not messenger.counters["malformed"]

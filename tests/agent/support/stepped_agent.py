@@ -58,9 +58,6 @@ class SteppedAgent:
     def count_dropped(self):
         return dict(self._agent.messenger.counters)
 
-    def measure_loss(self, peer):
-        return self._agent.messenger.links[peer].loss_from_percent
-
     def report(self):
         return to_plain(self._agent.build_snapshot(""))
 

@@ -13,19 +13,17 @@ from collections.abc import Callable
 
 import pytest
 
-from picluster.core.model.messages import Ignored
 from picluster.errors import WireError
 from picluster.failover.wire import LONGEST_DATAGRAM, Keyring, WireFault
 from picluster.failover.wire.seal import HEADER_BYTES, LONGEST_BODY, Seal
-from tests.failover.wire.envelopes import CODEC, EXAMPLES, KEY, envelope
+from tests.failover.wire.envelopes import CODEC, EXAMPLES, KEY
 
 pytestmark = pytest.mark.slow
 
 SEAL = Seal("home", Keyring.parse(KEY))
-SENT = (*EXAMPLES, envelope(Ignored(bytes(4))))
-DATAGRAMS = [CODEC.encode(sent) for sent in SENT]
+DATAGRAMS = [CODEC.encode(sent) for sent in EXAMPLES]
 BODIES = [SEAL.open(datagram) for datagram in DATAGRAMS]
-MESSAGES = {type(sent.message).__name__ for sent in SENT}
+MESSAGES = {type(sent.message).__name__ for sent in EXAMPLES}
 EDGES = (0, 1, 2, 3, 8, 9, 31, 32, 33, 100, 101, 127, 128, 200, 254, 255)
 
 
