@@ -10,14 +10,17 @@ from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
 from importlib.util import find_spec
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
 
 import picluster
 from picluster.features import FEATURES
+from picluster.provision.migrations import NEIGHBOUR
 from picluster.provision.remote.steps.environment import FOR_CONTROLLERS
 from tests.cli.declared import COMMANDS
+from tests.support.releases import RELEASES
 from tests.support.syntax import read_outline
 
 HOUSE = Path(picluster.__file__).parent
@@ -273,10 +276,32 @@ def test_one_module_imports_from_memory() -> None:
 
 
 def test_only_migrations_and_the_upgrade_know_old_releases() -> None:
-    names = list_modules_with(r"(?<![\d.])0\.[1-8]\.0(?!\.?\d)")
-    assert {name for name in names if not name.endswith("/migrations.py")} <= {
-        "controller/plan/local_layers.py",
-        "controller/plan/upgrade_in_one_go.py",
+    """A release before the neighbour shares no cluster with this one, so only what it has stored still counts."""
+    *oldest, former = (re.escape(release) for release in takewhile(NEIGHBOUR.__ne__, RELEASES))
+
+    def list_naming(*releases: str) -> set[str]:
+        names = list_modules_with(rf"(?<![\d.])({'|'.join(releases)})(?!\.?\d)")
+        return {name for name in names if not name.endswith("/migrations.py")}
+
+    assert list_naming(*oldest) <= {"controller/plan/local_layers.py", "controller/plan/upgrade_in_one_go.py"}
+    assert list_naming(former) <= {
+        "cli/command_line.py",  # its options
+        # Its inventories and units, which have the values of containers
+        "agent/install/agent.py",
+        "controller/edits/outdated_copies.py",
+        "services/install/node_services.py",
+        "services/updates/system/files.py",
+        # The folders of images on one node
+        "controller/edits/image_folders.py",
+        "controller/plan/upgrade.py",
+        "services/containers/container_mounts.py",
+        # Its layers and copies
+        "runtime/layer_places.py",
+        "runtime/system/layers/notices.py",
+        "runtime/system/layers/placement.py",
+        "runtime/system/layers/store.py",
+        "services/layers/places.py",
+        "volumes/rules/lineage.py",
     }
 
 

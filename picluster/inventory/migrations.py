@@ -1,4 +1,4 @@
-"""Format 1 of the nodes' inventory names the files of apps in comments. Releases before 0.10.0 have stored no other format."""
+"""Format 1 of the nodes' inventory names the files of apps in comments. Releases before 0.10.0 stored no other."""
 
 from __future__ import annotations
 

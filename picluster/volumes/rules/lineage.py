@@ -34,7 +34,7 @@ class Lineage:
     """A user has started the volume empty, since the data of this turn was lost; 0 once the record tells that."""
     within_keep_from: int = 0
     """Each takeover from this turn on began with a current copy, and so left at most `keep` behind. It is 0 after a user has
-    accepted an older copy, and on nodes with 0.9.0 or earlier."""
+    accepted an older copy, and in what 0.9.0 or earlier has stored."""
 
     def continue_from(self, position: str, identity: str, recorded_turn: int | None = None) -> Lineage:
         """Return the lineage of a new turn that begins with the data at `position`.

@@ -1,4 +1,4 @@
-"""Agents of this release and the real ones of its neighbour decide alike in one cluster, whatever this release's sentences say."""
+"""Agents of this release and the real ones of its neighbour decide alike in one cluster, however messages are worded."""
 
 import os
 import pickle

@@ -28,8 +28,8 @@ from picluster.services.layers.update_notices import list_recreated_services
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
 from picluster.services.updates.items import FileItem
 from picluster.services.updates.planner import UpdatePlanner
-from picluster.services.updates.system.earlier_units import hide_values_in_units, read_installed_values
 from picluster.services.updates.system.files import UpdateFiles
+from picluster.services.updates.system.migrations import hide_values_in_units, read_installed_values
 from tests.controller.keys.home import Edition, make_cards, run_up
 from tests.podman import settings_of
 from tests.provision.remote.stage import Pretended

@@ -14,7 +14,7 @@ from picluster.provision.versions import STAMPS
 from picluster.services.containers.private_values import collect_values, has_hidden_values, reveal_service, values_path
 from picluster.services.updates.node_paths import OPEN, PREVIOUS, RESTORED
 from picluster.services.updates.record import UpdateRecord
-from picluster.services.updates.system.earlier_units import read_installed_values
+from picluster.services.updates.system.migrations import read_installed_values
 from picluster.services.updates.versions import has_settings_of
 from picluster.volumes.system.data_versions import installed_version
 

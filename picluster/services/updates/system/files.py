@@ -47,7 +47,7 @@ from picluster.services.updates.items import (
 )
 from picluster.services.updates.node_paths import OPEN, PREVIOUS, PROGRAM, RESTORED, RUN, lasting_hook_path, run_path
 from picluster.services.updates.record import Phase, Side, UpdateRecord, offer_stamp_name
-from picluster.services.updates.system.earlier_units import list_private_settings
+from picluster.services.updates.system.migrations import list_private_settings
 from picluster.volumes.system.data_versions import installed_version
 
 OLD = ".old"

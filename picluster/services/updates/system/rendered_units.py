@@ -20,7 +20,7 @@ from picluster.services.migrations import extract_tag_digest
 from picluster.services.system.stored_images import read_image_configuration
 from picluster.services.updates.items import FileItem, ImageItem, Item, find_container_units
 from picluster.services.updates.node_paths import lasting_hook_path, release_path
-from picluster.services.updates.system.earlier_units import hide_values_in_units, read_installed_values
+from picluster.services.updates.system.migrations import hide_values_in_units, read_installed_values
 from picluster.services.updates.versions import has_settings_of
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
 
