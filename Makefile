@@ -64,7 +64,7 @@ FAST   := not slow and not scenario and not machine and not timed
 PROGRAMS := $(PYTHON) -B -m tests.programs
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # Tests are to meet what a new installation gets: the newest libraries, and the newest setuptools to build with.
-UNPINNED := colorzero gpiozero ifaddr markdown-it-py mdurl pygments pyyaml rich setuptools tzdata zeroconf
+UNPINNED := colorzero gpiozero ifaddr markdown-it-py mdurl packaging pygments pyyaml rich setuptools tzdata zeroconf
 # Debian's Python comes without pip, but anybody may download the package that has it.
 WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && apt-get download -qq python3-pip-whl && \
     dpkg-deb --extract python3-pip-whl_*.deb seed && wheel=$$(echo seed/usr/share/python-wheels/pip-*.whl) && \

@@ -405,4 +405,4 @@ def test_a_job_begins_without_the_libraries_for_ssh() -> None:
 def test_what_features_do_on_a_pi_needs_no_library_of_the_controller(part) -> None:
     modules = [f"{feature}.{part}" for feature in FEATURES if find_spec(f"{feature}.{part}")]
     loaded = loaded_by("picluster.monitoring.commands.doctor_on_node", *modules)
-    assert not {"bcrypt", "cryptography", "fabric", "paramiko", "rich", "segno", "yaml"} & loaded
+    assert not {"bcrypt", "cryptography", "fabric", "packaging", "paramiko", "rich", "segno", "yaml"} & loaded

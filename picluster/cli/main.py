@@ -28,6 +28,7 @@ from picluster.errors import InventoryError, PiclusterError, drop_error_numbers
 CONSOLE_LIBRARIES = {
     "cryptography": ("cryptography", "which is needed for keys and certificates"),
     "fabric": ("fabric", "which is needed for SSH"),
+    "packaging": ("packaging", "which is needed to choose the software for the nodes"),
     "paramiko": ("paramiko", "which is needed for SSH"),
     "rich": ("rich", "which is needed for colours and tables"),
     "segno": ("segno", "which is needed to draw QR codes"),

@@ -33,8 +33,6 @@ OLDEST_LIBC = {"x86_64": 5, "aarch64": 17, "armv7l": 17}
 """Minor version of glibc 2.x in the first manylinux of each machine (PEP 513, PEP 599); ARMv6 has none."""
 LEGACY = {5: "manylinux1", 12: "manylinux2010", 17: "manylinux2014"}
 """Names of manylinux_2_x before PEP 600."""
-OLDEST_STABLE_ABI = 2
-"""Python 3.2 brought abi3 (PEP 384)."""
 FINAL = re.compile(r"(\d+(?:\.\d+)*)(?:\.post(\d+))?")
 """A final version (PEP 440), without pre-releases and local versions: its numbers, and the number of a post-release."""
 
@@ -89,7 +87,10 @@ class Platform:
     @cached_property
     def tags(self) -> tuple[str, ...]:
         """The complete wheel tags, `PYTHON-ABI-PLATFORM`, that the node supports, best first."""
-        return tuple(self._generate_tags())
+        from packaging.tags import compatible_tags, cpython_tags  # noqa: PLC0415  nodes lack it, and only compare versions
+
+        compiled = cpython_tags(self.python, [self.interpreter], self.machines)
+        return tuple(map(str, (*compiled, *compatible_tags(self.python, self.interpreter, self.machines))))
 
     def _generate_platform_tags(self) -> Iterator[str]:
         """Yield `linux_MACHINE`, and then each manylinux tag that the node's glibc supports, the newest first."""
@@ -101,20 +102,6 @@ class Platform:
             yield f"manylinux_2_{version}_{self.machine}"
             if version in LEGACY:
                 yield f"{LEGACY[version]}_{self.machine}"
-
-    def _generate_tags(self) -> Iterator[str]:
-        """Yield the complete wheel tags that the node supports, in pip's order of preference."""
-        interpreter = self.interpreter
-        major, minor = self.python
-        for abi in (interpreter, "abi3", "none"):
-            yield from (f"{interpreter}-{abi}-{machine}" for machine in self.machines)
-        for older in range(minor - 1, OLDEST_STABLE_ABI - 1, -1):
-            yield from (f"cp{major}{older}-abi3-{machine}" for machine in self.machines)
-        pythons = [f"py{major}{minor}", f"py{major}", *(f"py{major}{older}" for older in range(minor - 1, -1, -1))]
-        for python in pythons:
-            yield from (f"{python}-none-{machine}" for machine in self.machines)
-        yield f"{interpreter}-none-any"
-        yield from (f"{python}-none-any" for python in pythons)
 
 
 @frozen_dataclass

@@ -35,11 +35,10 @@ INDEX = (Path(__file__).parent / "zeroconf-0.154.0.txt").read_text(encoding="asc
 
 
 @pytest.mark.parametrize("platform", PLATFORMS, ids=str)
-def test_tags_and_their_order_are_those_of_pip(platform: Platform) -> None:
-    """pip asks this library, so it must come to the same answer when it is given the same machines."""
-    own = packaging_tags.cpython_tags(platform.python, [platform.interpreter], platform.machines)
-    others = packaging_tags.compatible_tags(platform.python, platform.interpreter, platform.machines)
-    assert list(platform.tags) == [str(tag) for tag in (*own, *others)]
+def test_the_best_tag_is_the_nodes_own_and_the_plain_one_comes_after_all_compiled_ones(platform: Platform) -> None:
+    tags = platform.tags
+    assert tags[0] == f"{platform.interpreter}-{platform.interpreter}-linux_{platform.machine}"
+    assert all(tag.endswith("-none-any") for tag in tags[tags.index("py3-none-any") :])
 
 
 def test_tags_of_this_very_machine_are_those_of_pip() -> None:
