@@ -309,8 +309,8 @@ CASES = [
     ),
     Case("held", BAD, "has no holder", replace(HEALTHY, patients=[snapshot(addresses=(FREE,))(HEALTHY.patients[0])])),
     Case(
-        *("nftables", BAD, "the kernel goes on answering"),
-        spoiled("pi2", snapshot(notices=("If this agent hangs or is killed, the kernel goes on answering …",))),
+        *("nftables", BAD, "the kernel continues to answer"),
+        spoiled("pi2", snapshot(notice_reasons=(make_reason(Code.NO_GATE, "nf_tables is missing"),))),
         "pi2",
     ),
     Case(

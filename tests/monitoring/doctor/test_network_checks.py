@@ -6,31 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.vitals import Rating
-from picluster.monitoring.doctor.evidence import (
-    ArpProbe,
-    ArpReply,
-    ExaminedNode,
-)
+from picluster.monitoring.doctor.evidence import ArpProbe, ArpReply, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding
 from picluster.provision.facts import UnitFact
-from tests.monitoring.doctor.faults import (
-    BAD,
-    NETWORK,
-    deaf,
-    findings,
-    heard,
-    signs,
-    snapshot,
-)
-from tests.monitoring.doctor.scene import (
-    FLOATING,
-    HEALTHY,
-    STRANGER,
-    address,
-    mac,
-    spoiled,
-)
+from tests.monitoring.doctor.faults import BAD, NETWORK, deaf, findings, heard, signs, snapshot
+from tests.monitoring.doctor.scene import FLOATING, HEALTHY, STRANGER, address, mac, spoiled
 
 
 def test_only_a_firewall_that_is_switched_on_is_to_blame() -> None:
@@ -59,8 +41,8 @@ def test_a_node_is_one_of_those_that_answer_for_its_own_address() -> None:
 
 def test_a_kernel_that_hides_its_peers_is_not_taken_for_a_firewall() -> None:
     """Another key looks like silence."""
-    notice = "7 datagrams came that are signed with a different key: compare the key file here with those of the nodes"
-    [found] = findings(spoiled("pi2", lambda one: snapshot(notices=(notice,))(deaf(one))), "firewall")
+    notice = make_reason(Code.DATAGRAMS_DROPPED, 7, "signed with a different key")
+    [found] = findings(spoiled("pi2", lambda one: snapshot(notice_reasons=(notice,))(deaf(one))), "firewall")
     assert "a different key" in found.seen
     assert "picluster up" in found.command
 
