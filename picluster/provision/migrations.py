@@ -39,7 +39,7 @@ class FindOlderRelease(CommandRequest[str]):
     def command(self) -> str:
         script = (
             f"for path in {self.root}/opt/picluster/lib/python3*/site-packages/picluster*-*.dist-info; do "
-            '[ -d "$path" ] && path=${path%.dist-info} && echo "version ${path##*-}"; done'
+            '[ -d "$path" ] || continue; path=${path%.dist-info}; echo "version ${path##*-}"; done'
         )
         return f"sh -c {shlex.quote(script)}"
 
