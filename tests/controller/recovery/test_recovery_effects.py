@@ -11,6 +11,7 @@ from picluster.agent.requests import StopService
 from picluster.controller.edits.holdings import Journal
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.app_marks import AppMark, AppPlace
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.services import OrderStorage, ServiceState
 from picluster.errors import PiclusterError, ProvisionError, TrustError
 from picluster.inventory.editing import force_voters_in_inventory
@@ -110,7 +111,7 @@ def test_a_stop_that_may_be_the_owners_is_left_alone(home_with, storage):
 @cases(
     "snapshot, code",
     {
-        "a new router": (cluster(pi1={"note": "web lies outside its network 10.0.0.0/24"}), 1),
+        "a new router": (cluster(pi1={"reasons": (make_reason(Code.ADDRESS_OUTSIDE, "web", "10.0.0.0/24"),)}), 1),
         "a program that fails on the holder": (cluster(everywhere(ServiceState.FAILED)), 1),
         "a program that fails on another Pi": (cluster(everywhere(pi3=ServiceState.FAILED)), 0),
     },

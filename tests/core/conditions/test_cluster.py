@@ -118,10 +118,10 @@ def health_by_conditions(cluster):
 
 
 def test_health_agrees_with_the_conditions_of_any_node():
-    outside = [str(make_reason(Code.ADDRESS_OUTSIDE, name, "10.0.0.0/8")) for name in (PHOTOS.address, "unknown")]
-    for state, note in product(NodeState, ["", "its link loses 9 %", *outside]):
-        cluster = replace(SAFE, nodes=(replace(SAFE.nodes[0], state=state, note=note), *SAFE.nodes[1:]))
-        assert cluster.health is health_by_conditions(cluster), (state, note)
+    outside = [(make_reason(Code.ADDRESS_OUTSIDE, name, "10.0.0.0/8"),) for name in (PHOTOS.address, "unknown")]
+    for state, reasons in product(NodeState, [(), (make_reason(Code.LINK_LOSSY, 9),), *outside]):
+        cluster = replace(SAFE, nodes=(replace(SAFE.nodes[0], state=state, reasons=reasons), *SAFE.nodes[1:]))
+        assert cluster.health is health_by_conditions(cluster), (state, reasons)
 
 
 @pytest.mark.slow
@@ -226,8 +226,8 @@ def test_one_copy_is_named_once_also_beside_a_dead_pi():
 
 
 def test_an_address_outside_the_network_is_not_healthy():
-    note = str(make_reason(Code.ADDRESS_OUTSIDE, PHOTOS.address, "10.0.0.0/24"))
-    moved = replace(SAFE, nodes=tuple(replace(node, note=note) for node in SAFE.nodes))
+    reasons = (make_reason(Code.ADDRESS_OUTSIDE, PHOTOS.address, "10.0.0.0/24"),)
+    moved = replace(SAFE, nodes=tuple(replace(node, reasons=reasons) for node in SAFE.nodes))
     [found] = list_cluster_problems(moved)
     assert (found.kind, moved.health, judge_survival(moved).word) == (
         ConditionKind.ADDRESS_OUTSIDE,

@@ -78,8 +78,8 @@ KINDS = {
         (pi3(state=NodeState.DEGRADED, note="no link"), WARNING, DEGRADED, "pi3 is degraded: no link")
     ],
     ConditionKind.NODE_WARNING: [
-        (pi3(note="its link loses about 20 % of its packets"), WARNING, DEGRADED, "Check its cable."),
-        (pi3(note="web at pi1 does not answer broadcasts"), WARNING, DEGRADED, "broadcasts"),
+        (pi3(reasons=(make_reason(Code.LINK_LOSSY, 20),)), WARNING, DEGRADED, "Check its cable."),
+        (pi3(reasons=(make_reason(Code.NO_BROADCASTS, "web", "pi1"),)), WARNING, DEGRADED, "broadcasts"),
     ],
     ConditionKind.PART_FAILED: [
         (pi3(failed_parts=(PartFailure("LEDs", "no chip"),)), WARNING, HEALTHY, "pi3: LEDs failed: no chip")
@@ -90,7 +90,7 @@ KINDS = {
     ],
     ConditionKind.ADDRESS_VACANT: [(cluster(holder=None), BAD, DOWN, "web is down: no node holds 192.0.2.50")],
     ConditionKind.ADDRESS_OUTSIDE: [
-        (pi3(note="web lies outside its network 10.0.0.0/24"), BAD, DEGRADED, "run: picluster up")
+        (pi3(reasons=(make_reason(Code.ADDRESS_OUTSIDE, "web", "10.0.0.0/24"),)), BAD, DEGRADED, "run: picluster up")
     ],
     ConditionKind.SERVICE_STOPPED: [
         (cluster(once(STOPPED, stopped=True)), WARNING, DEGRADED, "picluster services start wiki")

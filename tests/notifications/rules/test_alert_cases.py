@@ -59,7 +59,7 @@ def noting(code, *values, **changes):
 
 
 def node_noting(code, *values):
-    return cluster(pi1={"note": str(make_reason(code, *values))})
+    return cluster(pi1={"reasons": (make_reason(code, *values),)})
 
 
 def backup(state, age_s=None, **changes):

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.snapshot import BackupState, DataView
 from picluster.core.model.vitals import Vitals
@@ -82,11 +83,11 @@ def test_a_weak_supply_of_all_pis_is_one_message():
 
 def test_a_lossy_link_is_told():
     house = House()
-    note = "its link loses about 20 % of its packets"
-    house.change = lambda snapshot: replace(snapshot, nodes=(replace(snapshot.nodes[0], note=note), *snapshot.nodes[1:]))
+    lossy = (make_reason(Code.LINK_LOSSY, 20),)
+    house.change = lambda snapshot: replace(snapshot, nodes=(replace(snapshot.nodes[0], reasons=lossy), *snapshot.nodes[1:]))
     house.run(70)
     assert house.titles == ["The link to pi1 is losing packets"]
-    assert note in house.texts[0]
+    assert "its link loses about 20 % of its packets" in house.texts[0]
 
 
 def test_an_update_that_is_undone_on_all_nodes_is_told_once():
