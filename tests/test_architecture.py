@@ -299,7 +299,7 @@ def test_only_migrations_and_the_upgrade_know_old_releases() -> None:
         "runtime/layer_places.py",
         "runtime/system/layers/notices.py",
         "runtime/system/layers/placement.py",
-        "runtime/system/layers/store.py",
+        "runtime/system/layers/selection.py",
         "services/layers/places.py",
         "volumes/rules/lineage.py",
     }
