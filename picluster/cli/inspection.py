@@ -64,13 +64,12 @@ def _list_updates() -> int:
 
     In that case the controller asks again as root, and learns the reason.
     """
-    from picluster.power.remote import updates  # noqa: PLC0415  as above
-    from picluster.provision.remote import failure, lock, node, step_context  # noqa: PLC0415  as above
+    from picluster.core.model.serialization import to_plain  # noqa: PLC0415  as above
+    from picluster.power.remote.updates import list_updates  # noqa: PLC0415  as above
+    from picluster.provision.remote import failure, node  # noqa: PLC0415  as above
 
-    context = step_context.StepContext(node.Node())
     try:
-        with lock.lock_node(context.node, "system-update"):
-            print(json.dumps(updates.list_updates(context)))
+        print(json.dumps(to_plain(list_updates(node.Node(), "system-update"))))
     except (failure.Failure, failure.Busy, OSError):
         return EXIT_NO_PERMISSION
     return INSPECT_EXIT_OFFSET
@@ -97,23 +96,25 @@ def _examine(request: str) -> int:
 
     The request names only addresses: this program chooses the files to look at, and the inventory the folders.
     """
+    from picluster.core.model.serialization import to_plain  # noqa: PLC0415  as above
     from picluster.inventory.files import read_inventory  # noqa: PLC0415  as above
-    from picluster.monitoring.commands.doctor_on_node import collect_facts_and_signs  # noqa: PLC0415  as above
-    from picluster.monitoring.doctor.evidence import COPY, QUESTION, list_shared_folders  # noqa: PLC0415  as above
-    from picluster.provision.nodes.node_client import hash_facts_query  # noqa: PLC0415  as above
+    from picluster.monitoring.doctor import evidence, signs  # noqa: PLC0415  as above
+    from picluster.monitoring.remote.diagnostics import examine  # noqa: PLC0415  as above
+    from picluster.provision.remote import failure, node  # noqa: PLC0415  as above
 
     try:
         fields = json.loads(request)
-        targets = {
-            kind: tuple(str(IPv4Address(address)) for address in fields[kind][:MOST_ADDRESSES])
+        addresses, floating, ranged = (
+            tuple(str(IPv4Address(address)) for address in fields[kind][:MOST_ADDRESSES])
             for kind in ("addresses", "floating", "ranged")
-        }
-        if fields["question"] != hash_facts_query(QUESTION):
+        )
+        if fields["question"] != evidence.hash_question():
             return EXIT_NO_PERMISSION
-        facts, signs = collect_facts_and_signs({**targets, "shared": list_shared_folders(read_inventory(Path(COPY)))})
-    except (PiclusterError, ValueError, TypeError, LookupError):
+        shared = evidence.list_shared_folders(read_inventory(Path(evidence.COPY)))
+        examination = examine(node.Node(), evidence.QUESTION, signs.ProbeTargets(addresses, floating, ranged, shared))
+    except (failure.Failure, OSError, PiclusterError, ValueError, TypeError, LookupError):
         return EXIT_NO_PERMISSION
-    print(json.dumps({"facts": facts, "signs": signs}, indent=0))
+    print(json.dumps(to_plain(examination), indent=0))
     return INSPECT_EXIT_OFFSET
 
 

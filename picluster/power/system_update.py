@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from picluster.agent.clients.agents import list_held_addresses
 from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
@@ -23,8 +23,14 @@ from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.model.status import AgentStatus
 from picluster.errors import ControlError, PiclusterError, ProvisionError
-from picluster.power.package_updates import PendingUpdates, UpdatePackages
 from picluster.power.reboots import reboot
+from picluster.power.remote.updates import (
+    PendingUpdates,
+    download_updates,
+    install_updates,
+    list_updates,
+    remove_old_kernels,
+)
 from picluster.power.update_readiness import (
     explain_why_node_is_needed,
     list_services_bound_to,
@@ -34,7 +40,7 @@ from picluster.power.update_readiness import (
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.privileges import Rights
-from picluster.provision.nodes.requests import CommandRequest
+from picluster.provision.nodes.requests import CommandRequest, Reply, SoftwareRequest, call
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.remote.marks import STANDBY_MARK
 
@@ -60,6 +66,14 @@ class NodeUpdateProgress:
     after: PendingUpdates | None = None
     """The updates that are still pending after the installation; None until that has succeeded."""
     rebooted: bool = False
+
+
+class InspectUpdates(SoftwareRequest[PendingUpdates | None]):
+    def arguments(self) -> tuple[str, ...]:
+        return ("updates",)
+
+    def read(self, reply: Reply) -> PendingUpdates:
+        return reply.read(PendingUpdates)
 
 
 class MarkStandby(CommandRequest[None]):
@@ -90,7 +104,7 @@ class SystemUpdate:
         outcome is a failure if it is in maintenance, or if its updates lead to a new release of the system."""
 
         def survey_node(node: Node, shell: Shell) -> UpdateSurvey:
-            updates = send(shell, UpdatePackages("list", self._who))
+            updates = send(shell, replace(call(list_updates, self._who), inspection=InspectUpdates()))
             status = self._fetch_status(node)
             if updates.new_release:
                 problem = "its package sources point to a new OS release, which this command does not install"
@@ -105,9 +119,7 @@ class SystemUpdate:
         """Download before any node is on standby, so that a full card or a dead line interrupts nothing."""
 
         def download_on_node(node: Node, shell: Shell) -> PendingUpdates:
-            return send(
-                shell, UpdatePackages("download", self._who), on_progress=self._cluster.make_stage_reporter(node.name)
-            )
+            return send(shell, call(download_updates, self._who), on_progress=self._cluster.make_stage_reporter(node.name))
 
         return self._pool.run_on_each(nodes, download_on_node, math.inf, "downloading")
 
@@ -142,7 +154,7 @@ class SystemUpdate:
         on_standby = status is not None and _get_node_state(status) is NodeState.STANDBY and not updates.on_our_standby
         with self._keep_on_standby(node, needed=status is not None and not on_standby):
             report("installing")
-            progress.after = send(shell, UpdatePackages("install", self._who), on_progress=report)
+            progress.after = send(shell, call(install_updates, self._who), on_progress=report)
             if progress.after.reboot and may_reboot:
                 reboot(self._pool, node, shell, self._cluster.pause)
                 progress.rebooted = True
@@ -154,7 +166,7 @@ class SystemUpdate:
             self._wait_for_recovery(node, status.cluster, on_standby=on_standby)
         if progress.rebooted and any(package.boot for package in updates.packages):
             report("removing old kernels")
-            send(self._pool.get_shell(node), UpdatePackages("clean", self._who), on_progress=report)
+            send(self._pool.get_shell(node), call(remove_old_kernels, self._who), on_progress=report)
 
     @contextmanager
     def _keep_on_standby(self, node: Node, *, needed: bool) -> Iterator[None]:

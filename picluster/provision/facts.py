@@ -1,18 +1,13 @@
-"""The facts that are asked of a node, and its answer: one question and one answer for all resources.
-
-The answer is JSON from a machine that may be old, broken or hostile: a missing value is the empty one of its type, and a
-value of the wrong type is an error that names it.
-"""
+"""The facts that are asked of a node, and its answer: one question and one answer for all resources."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import field, fields
 from itertools import chain
 from operator import attrgetter
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.provision.answer_reader import AnswerReader
 
 
 @frozen_dataclass
@@ -240,101 +235,3 @@ def is_query_covering(sent_query: FactsQuery, needed_query: FactsQuery) -> bool:
         and set(needed_query.secrets) <= paths_with_digest
         and all(set(getattr(needed_query, name)) <= set(getattr(sent_query, name)) for name in other_fields)
     )
-
-
-def read_facts(answer: Mapping[str, object]) -> Facts:
-    """Convert the JSON answer of the node's program into `Facts`.
-
-    The answer uses the names of the fields. It has the content of files in base64, blobs as a list, and interfaces and the
-    agent as objects. A missing value, or null, becomes the empty value of its type. Unknown names are ignored, since the
-    node's program may be newer. Raises ProvisionError with the name of a value that has the wrong type.
-    """
-    reader = AnswerReader(answer, "")
-    agent = answer.get("agent")
-    return Facts(
-        host_name=reader.read_text("host_name"),
-        system=reader.read_text("system"),
-        release=reader.read_text("release"),
-        architecture=reader.read_text("architecture"),
-        python=reader.read_text("python"),
-        libc=reader.read_text("libc"),
-        model=reader.read_text("model"),
-        serial=reader.read_text("serial"),
-        machine_id=reader.read_text("machine_id"),
-        boot_id=reader.read_text("boot_id"),
-        uptime_s=reader.read_float("uptime_s"),
-        clock_s=reader.read_float("clock_s"),
-        memory_bytes=reader.read_integer("memory_bytes"),
-        free_bytes=reader.read_integer("free_bytes"),
-        used_bytes=reader.read_integer("used_bytes"),
-        read_only=reader.read_boolean("read_only"),
-        command_line=reader.read_text("command_line"),
-        time_zone=reader.read_text("time_zone"),
-        locale=reader.read_text("locale"),
-        synchronised=reader.read_boolean("synchronised"),
-        cloud_init=reader.read_text("cloud_init"),
-        package_lock=reader.read_text("package_lock"),
-        packages_broken=reader.read_boolean("packages_broken"),
-        reboot_required=reader.read_boolean("reboot_required"),
-        watchdog=reader.read_text("watchdog"),
-        interfaces=tuple(_read_interface_fact(entry) for entry in reader.read_objects("interfaces")),
-        agent=None if agent is None else _read_agent_fact(reader.require_object("agent", agent)),
-        software=reader.read_text("software"),
-        software_python=reader.read_text("software_python"),
-        files={path: _read_file_fact(entry) for path, entry in reader.read_objects_by_name("files").items()},
-        damaged=frozenset(reader.read_texts("damaged")),
-        devices=frozenset(reader.read_texts("devices")),
-        sizes=reader.read_integers_by_name("sizes"),
-        space=reader.read_integers_by_name("space"),
-        packages=reader.read_texts_by_name("packages"),
-        units={name: _read_unit_fact(entry) for name, entry in reader.read_objects_by_name("units").items()},
-        sysctls=reader.read_texts_by_name("sysctls"),
-        stamps=reader.read_texts_by_name("stamps"),
-        blobs=frozenset(reader.read_texts("blobs")),
-        build_contexts=frozenset(reader.read_texts("build_contexts")),
-        links=reader.read_texts_by_name("links"),
-        groups={
-            name: reader.require_texts(f"groups.{name}", names) for name, names in reader.read_mapping("groups").items()
-        },
-        missing_modules=reader.read_texts("missing_modules"),
-        disks=tuple(_read_disk_fact(entry) for entry in reader.read_objects("disks")),
-        listeners=tuple(_read_listener_fact(entry) for entry in reader.read_objects("listeners")),
-    )
-
-
-def _read_file_fact(reader: AnswerReader) -> FileFact:
-    return FileFact(
-        reader.read_text("digest"), reader.read_integer("mode"), reader.read_text("owner"), reader.read_base64("content")
-    )
-
-
-def _read_unit_fact(reader: AnswerReader) -> UnitFact:
-    return UnitFact(reader.read_text("load"), reader.read_text("enabled"), reader.read_text("active"))
-
-
-def _read_interface_fact(reader: AnswerReader) -> InterfaceFact:
-    """Read what a node has reported about one network interface."""
-    return InterfaceFact(
-        reader.read_text("name"),
-        reader.read_text("mac"),
-        reader.read_texts("addresses"),
-        reader.read_boolean("wireless"),
-        reader.read_boolean("up"),
-    )
-
-
-def _read_disk_fact(reader: AnswerReader) -> DiskFact:
-    texts = (reader.read_text("serial"), reader.read_text("about"))
-    return DiskFact(*texts, reader.read_boolean("ready"), reader.read_text("content"), reader.read_text("refusal"))
-
-
-def _read_listener_fact(reader: AnswerReader) -> ListenerFact:
-    return ListenerFact(*(reader.read_text(member.name) for member in fields(ListenerFact)))
-
-
-def _read_agent_fact(reader: AnswerReader) -> AgentFact:
-    """Read what a node has reported about its running agent."""
-    texts = (reader.read_text("version"), reader.read_text("node"), reader.read_text("cluster"))
-    quorum = (reader.read_texts("voters"), reader.read_boolean("tie_breaker"))
-    state = (reader.read_integer("epoch"), reader.read_text("configuration"), reader.read_texts("holds"))
-    return AgentFact(*texts, *state, *quorum, reader.read_text("refusal"))

@@ -27,6 +27,7 @@ from picluster.provision.nodes.pool import MAX_PARALLEL_NODES, NodePool
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.steps import Blob
 from tests.controller.shells import Exchanging, Heard
+from tests.support.calls import answer_with, name_called
 
 OWN, TEXT, KEY_FILE = (f"/etc/picluster/{name}" for name in ("agent.toml", "cluster.toml", "cluster.key"))
 KEY = f"{'1' * 64}\n".encode()
@@ -221,8 +222,8 @@ class _Shell(Exchanging):
 
     def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:  # noqa: ARG002 (a shell's)
         self._reach()
-        if request["do"] == "facts":
-            yield {"kind": "facts", "facts": self._machine.facts(self._agents.holder())}
+        if request["do"] == "call" and name_called(request) == "collect_facts":
+            yield from answer_with(self._machine.facts(self._agents.holder()))
             return
         if request["do"] == "kept":
             yield {"kind": "kept", "pieces": [], "unseen": []}

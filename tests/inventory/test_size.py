@@ -1,6 +1,5 @@
 """An inventory has a limit of size, and all below it reaches the nodes."""
 
-from dataclasses import asdict
 from pathlib import Path
 
 import pytest
@@ -8,7 +7,7 @@ import pytest
 from picluster.core.model.inventory import MAX_INVENTORY_BYTES
 from picluster.errors import InventoryError
 from picluster.inventory.files import read_for_nodes, read_inventory
-from picluster.provision.facts import Facts, read_facts
+from picluster.provision.facts import Facts
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.resources import TextFile
 from tests.provision.remote.stage import Pretended
@@ -43,4 +42,4 @@ def test_the_largest_inventory_is_sent_to_a_node_and_read_back(tmp_path):
     [change] = file.plan_changes(Facts())
     node = Pretended(tmp_path)
     node.do(*change.steps)
-    assert read_facts(collect_facts(node.node(), asdict(file.question))).files[file.path].content == content
+    assert collect_facts(node.node(), file.question).files[file.path].content == content

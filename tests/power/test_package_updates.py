@@ -12,8 +12,16 @@ import pytest
 
 from picluster.errors import ProvisionError
 from picluster.lab.booted import apt_repository
-from picluster.power.package_updates import Package, PendingUpdates, UpdatePackages
+from picluster.power.remote.updates import (
+    Package,
+    PendingUpdates,
+    download_updates,
+    install_updates,
+    list_updates,
+    remove_old_kernels,
+)
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import call
 from picluster.provision.system_settings import build_apt_settings
 from tests.controller.shells import Answering
 from tests.machines.cards.damage import DAMAGES
@@ -61,10 +69,10 @@ class Pi:
         lines = [f"deb [trusted=yes] copy:{self.folder / suite} ./\n" for suite in suites]
         (self.root / "etc/apt/sources.list").write_text("".join(lines))
 
-    def ask(self, action):
+    def ask(self, function):
+        request = call(function, "me")
         with Session(self.environment) as session:
-            answers = session.ask({"do": "updates", "action": action, "root": str(self.root)})
-        return send(Answering(answers), UpdatePackages(action, "me"))
+            return send(Answering(session.call(self.root, request)), request)
 
 
 @pytest.fixture
@@ -79,15 +87,15 @@ def test_updates_are_listed_counted_and_installed_and_no_package_is_removed(pi):
     pi.pack("stable", "linux-image-6", "2")
     pi.pack("stable", "greedy", "2", "Conflicts: victim\n")
     pi.gets("stable", "stable-security")
-    waiting = pi.ask("list")
+    waiting = pi.ask(list_updates)
     assert set(waiting.packages) == {
         Package("ssl", "1", "2", security=True),
         Package("linux-image-rpi", "1", "2", boot=True),
         Package("linux-image-6", "", "2", boot=True),
     }
     assert (waiting.held_back, waiting.reboot, waiting.stale_lists, pi.count.read_text()) == (("greedy",), "", "", "1\n")
-    assert pi.ask("download").packages == waiting.packages
-    assert pi.ask("install") == PendingUpdates(held_back=("greedy",), reboot="a package requires it")
+    assert pi.ask(download_updates).packages == waiting.packages
+    assert pi.ask(install_updates) == PendingUpdates(held_back=("greedy",), reboot="a package requires it")
     assert pi.count.read_text() == "0\n"
     assert not (pi.root / "var/lib/picluster/incoming").exists(), "`reset` would remove the new kernel"
 
@@ -105,13 +113,13 @@ def test_package_lists_that_a_power_cut_has_damaged_are_fetched_again(pi, patter
         (pi.root / "etc/apt/sources.list").write_text(source)
         (pi.root / "etc/apt/apt.conf.d/direct").write_text('Acquire::http::Proxy "DIRECT";\n')
         try:
-            before = pi.ask("list")
+            before = pi.ask(list_updates)
             files = list((pi.root / "var/lib/apt/lists").glob(pattern))
             assert files
             for file in files:
                 damage(file)
             (pi.root / "var/cache/apt/pkgcache.bin").unlink(missing_ok=True)
-            assert pi.ask("list") == before == PendingUpdates((Package("ssl", "1", "2"),))
+            assert pi.ask(list_updates) == before == PendingUpdates((Package("ssl", "1", "2"),))
         finally:
             server.shutdown()
 
@@ -130,7 +138,7 @@ def test_fixes_from_the_archive_of_raspberry_pi_count_as_security_updates(pi):
         pi.has(name, version=old)
         pi.pack("stable", name, new)
     pi.gets("stable")
-    found = {package.name: (package.old, package.new, package.security) for package in pi.ask("list").packages}
+    found = {package.name: (package.old, package.new, package.security) for package in pi.ask(list_updates).packages}
     assert (found, pi.count.read_text()) == (versions, "4\n")
 
 
@@ -142,7 +150,7 @@ def test_old_kernels_are_removed_but_not_the_running_one_and_no_other_package(pi
     subprocess.run(["apt-mark", "auto", *kernels, "needless"], env=os.environ | pi.environment, check=True)
     (pi.root / "proc/sys/kernel").mkdir(parents=True)
     (pi.root / "proc/sys/kernel/osrelease").write_text("6.12.47+rpt-rpi-v8\n")
-    pi.ask("clean")
+    pi.ask(remove_old_kernels)
     left = set(re.findall(r"Package: (\S+)", (pi.root / "var/lib/dpkg/status").read_text()))
     assert left == {*kernels[2:], "linux-image-rpi-v8", "needless"}
 
@@ -153,15 +161,15 @@ def test_a_full_boot_partition_is_noticed_before_anything_is_installed(pi):
     pi.has("linux-image-rpi")
     pi.pack("stable", "linux-image-rpi", "2")
     pi.gets("stable")
-    pi.ask("list")
+    pi.ask(list_updates)
     subprocess.run(["mount", "--types=tmpfs", "--options=size=8000000", "boot", boot], check=True)
     try:
         for name, size_mb in (("kernel8.img", 1), ("initramfs8", 2), ("holiday.jpg", 4)):
             (boot / name).write_bytes(bytes(size_mb * 10**6))
         with pytest.raises(ProvisionError, match="/boot/firmware has 1 MB free, but the updates need 3 MB"):
-            pi.ask("download")
+            pi.ask(download_updates)
         (boot / "holiday.jpg").unlink()
-        assert pi.ask("download").packages
+        assert pi.ask(download_updates).packages
     finally:
         subprocess.run(["umount", boot], check=True)
 
@@ -170,24 +178,24 @@ def test_updates_that_do_not_fit_on_the_card_are_not_installed(pi):
     pi.has("huge")
     pi.pack("stable", "huge", "2", f"Installed-Size: {shutil.disk_usage(pi.root).total // 1_000 + 10**6}\n")
     pi.gets("stable")
-    pi.ask("list")
+    pi.ask(list_updates)
     with pytest.raises(ProvisionError, match=r"/ has \d+ MB free, but the updates need"):
-        pi.ask("download")
+        pi.ask(download_updates)
 
 
 def test_a_failed_installation_is_reported_and_completed_by_the_next_run(pi):
     pi.has("fragile")
     pi.pack("stable", "fragile", "2", script=f"test -e {pi.folder}/mended")
     pi.gets("stable")
-    pi.ask("list")
+    pi.ask(list_updates)
     with pytest.raises(ProvisionError, match="apt-get upgrade failed: dpkg: error processing package fragile"):
-        pi.ask("install")
+        pi.ask(install_updates)
     shutil.rmtree(pi.folder / "stable")
-    found = pi.ask("list")
+    found = pi.ask(list_updates)
     assert found.interrupted
     assert "apt-get update failed" in found.stale_lists
     (pi.folder / "mended").touch()
-    assert pi.ask("install") == PendingUpdates()
+    assert pi.ask(install_updates) == PendingUpdates()
 
 
 def test_a_program_that_runs_with_a_replaced_library_needs_a_reboot(pi):
@@ -199,7 +207,7 @@ def test_a_program_that_runs_with_a_replaced_library_needs_a_reboot(pi):
         (pi.root / "proc" / number).mkdir(parents=True)
         (pi.root / "proc" / number / "comm").write_text(name)
         (pi.root / "proc" / number / "maps").write_text(maps)
-    assert pi.ask("list").reboot == "outdated code is still running in systemd"
+    assert pi.ask(list_updates).reboot == "outdated code is still running in systemd"
 
 
 @pytest.mark.parametrize(

@@ -11,11 +11,12 @@ from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import NodeState
 from picluster.core.model.status import read_status
 from picluster.power.commands.system_update import build_node_result, describe_results, download_and_install, result_as_json
-from picluster.power.package_updates import Package, PendingUpdates
 from picluster.power.reboots import BOOT_ID
+from picluster.power.remote.updates import Package, PendingUpdates
 from picluster.power.system_update import SystemUpdate
 from picluster.provision.nodes.pool import NodePool
 from tests.controller.shells import Answering, Heard, Status, inventory_of
+from tests.support.calls import answer_with, name_called
 
 INVENTORY = inventory_of("pi1", "pi2", "pi3")
 WAITING = PendingUpdates((Package("libssl3", "1", "2", security=True),))
@@ -31,19 +32,14 @@ class Pis:
 
     def open(self, node):
         shell = Answering(program=lambda line, _root: self._run(node.name, line))
-        shell.talk = lambda request, _blobs: self._apt(node.name, request["action"])
+        shell.talk = lambda request, _blobs: self._apt(node.name, name_called(request).removesuffix("_updates"))
         return shell
 
     def _apt(self, name, action):
         self.log += [f"{name} installs"] * (action == "install")
         if (name, action) == self.failing:
             return [{"kind": "failed", "error": "apt-get upgrade failed"}]
-        return [
-            {
-                "kind": "updates",
-                "updates": to_plain(PendingUpdates(reboot="a package asks for it") if action == "install" else WAITING),
-            }
-        ]
+        return answer_with(PendingUpdates(reboot="a package asks for it") if action == "install" else WAITING)
 
     def _run(self, name, line):
         if line == BOOT_ID:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import dataclasses
 import json
 from typing import Any
 
 import pytest
 
+from picluster.core.model.serialization import to_plain
 from picluster.errors import ProvisionError
 from picluster.provision.facts import (
     AgentFact,
@@ -17,18 +17,14 @@ from picluster.provision.facts import (
     FileFact,
     is_query_covering,
     merge_queries,
-    read_facts,
 )
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from tests.provision.example_nodes import BOOKWORM
 
 
-def as_json(facts: Facts) -> Any:
-    """What the node program sends."""
-    fields = dataclasses.asdict(facts)
-    for file in fields["files"].values():
-        file["content"] = None if file["content"] is None else base64.b64encode(file["content"]).decode()
-    fields |= {name: sorted(fields[name]) for name in ("blobs", "damaged", "devices", "build_contexts")}
-    return json.loads(json.dumps(fields))
+def read_facts(answer: Any) -> Facts:
+    return call(collect_facts, FactsQuery()).read(json.loads(json.dumps(answer)))
 
 
 def test_all_of_it_arrives() -> None:
@@ -53,35 +49,34 @@ def test_all_of_it_arrives() -> None:
         links={"/a": "b"},
         groups={"pi": ("gpio", "pi")},
     )
-    assert read_facts(as_json(facts)) == facts
+    assert read_facts(to_plain(facts)) == facts
 
 
 def test_what_is_missing_is_empty_and_what_is_unknown_is_left_alone() -> None:
     assert read_facts({}) == Facts()
-    assert read_facts({"agent": None, "uptime_s": None, "files": None, "colour": "green"}) == Facts()
-    assert read_facts({"files": {"/a": {}}, "units": {"b": {}}}).files["/a"] == FileFact("", 0, "")
+    assert read_facts({"agent": None, "colour": "green"}) == Facts()
 
 
 @pytest.mark.parametrize(
     ("answer", "name"),
     [
-        ({"host_name": 7}, "host_name is int, expected text"),
-        ({"clock_s": "soon"}, "clock_s is str, expected a number"),
-        ({"clock_s": True}, "clock_s is bool, expected a number"),
-        ({"free_bytes": 1.5}, "free_bytes is float, expected a whole number"),
-        ({"memory_bytes": True}, "memory_bytes is bool, expected a whole number"),
-        ({"read_only": 1}, "read_only is int, expected true or false"),
-        ({"interfaces": {}}, "interfaces is dict, expected a list"),
-        ({"interfaces": [{"name": "eth0"}, {"up": "yes"}]}, "interfaces[1].up is str, expected true or false"),
-        ({"interfaces": ["eth0"]}, "interfaces[0] is str, expected an object"),
-        ({"agent": "runs"}, "agent is str, expected an object"),
-        ({"agent": {"epoch": "3"}}, "agent.epoch is str, expected a whole number"),
-        ({"files": []}, "files is list, expected an object"),
-        ({"files": {"/etc/a": {"content": "no base64!"}}}, "files./etc/a.content is str, expected base64"),
-        ({"files": {"/etc/a": {"content": "ä"}}}, "files./etc/a.content is str, expected base64"),
-        ({"packages": {"a": None}}, "packages.a is NoneType, expected text"),
-        ({"blobs": "aa"}, "blobs is str, expected a list"),
-        ({"groups": {"pi": [1]}}, "groups.pi is int, expected text"),
+        ({"host_name": 7}, "host_name is int, expected str"),
+        ({"clock_s": "soon"}, "clock_s is str, expected float"),
+        ({"uptime_s": None}, "uptime_s is null, expected float"),
+        ({"free_bytes": 1.5}, "free_bytes is float, expected int"),
+        ({"read_only": 1}, "read_only is int, expected bool"),
+        ({"interfaces": {}}, "interfaces is dict, expected list"),
+        ({"interfaces": [{"up": "yes"}]}, "interfaces.up is str, expected bool"),
+        ({"interfaces": ["eth0"]}, "interfaces is str, expected InterfaceFact"),
+        ({"agent": "runs"}, "agent is str, expected AgentFact"),
+        ({"agent": {"epoch": "3"}}, "agent.epoch is str, expected int"),
+        ({"files": []}, "files is list, expected dict"),
+        ({"files": {"/etc/a": {}}}, "'digest'"),
+        ({"files": {"/etc/a": {"content": "no base64!"}}}, "files.content is str, expected base64"),
+        ({"files": {"/etc/a": {"content": "ä"}}}, "files.content is str, expected base64"),
+        ({"packages": {"a": None}}, "packages is null, expected str"),
+        ({"blobs": "aa"}, "blobs is str, expected list"),
+        ({"groups": {"pi": [1]}}, "groups is int, expected str"),
     ],
 )
 def test_what_is_of_the_wrong_kind_has_a_name(answer: dict[str, object], name: str) -> None:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.model.inventory import Node
+from picluster.core.model.serialization import from_plain
 from picluster.errors import OfflineError, PiclusterError, ProvisionError, TrustError
 from picluster.features import load_feature_parts
 from picluster.inventory.files import read_for_nodes
@@ -21,20 +24,46 @@ from picluster.monitoring.doctor.evidence import (
     Network,
     SecretsState,
     Unreached,
+    build_examined_node,
+    hash_question,
     list_probe_targets,
-    parse_examined_node,
 )
 from picluster.monitoring.doctor.network_checks import list_active_firewalls
+from picluster.monitoring.doctor.signs import Examination, ProbeTargets
+from picluster.monitoring.remote.diagnostics import examine
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.firewall.port_test import PortFindings, PortTest
-from picluster.provision.firewall.requests import HasRootWithoutPassword
 from picluster.provision.nodes.calls import send, send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, Examine
+from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
 from picluster.provision.nodes.pool import Outcome
+from picluster.provision.nodes.requests import CommandRequest, Reply, SoftwareRequest, call
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import BACKUP_MARKER, list_secret_files, locate_secrets, open_secrets
+
+
+class InspectNode(SoftwareRequest[Examination | None]):
+    """Has the installed picluster examine the node. It answers only if it would ask for the same facts as the controller."""
+
+    targets: ProbeTargets
+
+    def arguments(self) -> tuple[str, ...]:
+        addresses = {"addresses": self.targets.addresses, "floating": self.targets.floating, "ranged": self.targets.ranged}
+        return ("examine", json.dumps({"question": hash_question(), **addresses}, separators=(",", ":")))
+
+    def read(self, reply: Reply) -> Examination | None:
+        with suppress(TypeError, ValueError):
+            return None if reply.code else from_plain(Examination, reply.result)
+        return None
+
+
+class HasRootWithoutPassword(CommandRequest[bool]):
+    def command(self) -> str:
+        return "id -u | grep -qx 0 || sudo -n true"
+
+    def read(self, reply: Reply) -> bool:
+        return reply.code == 0
 
 
 def gather_cluster_evidence(
@@ -103,17 +132,13 @@ def examine_nodes(
     inventory = session.inventory
     targets = list_probe_targets(inventory)
     gatherers = load_feature_parts("evidence", Gatherer)
-    dhcp_addresses = iter([targets["floating"]])
+    dhcp_addresses = iter([targets.floating])
 
     def examine_node(node: Node, shell: Shell) -> ExaminedNode:
-        """Fetch the facts and diagnostics of one node. Raises ProvisionError if its answer cannot be read."""
         asked_s = time.time()
         # The first reached node asks the DHCP server, for all.
-        facts, signs = send(shell, Examine(QUESTION, **targets, ranged=next(dhcp_addresses, ())))
-        try:
-            examined = replace(parse_examined_node(node.name, facts, signs), asked_s=asked_s)
-        except (TypeError, ValueError) as error:
-            raise ProvisionError(f"its response cannot be read: {error}") from error
+        examination = ask_for_examination(shell, replace(targets, ranged=next(dhcp_addresses, ())))
+        examined = replace(build_examined_node(node.name, examination), asked_s=asked_s)
         return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in gatherers))
 
     outcomes = session.pool.run_on_each(nodes, examine_node, FACTS_TIMEOUT_S, "examining")
@@ -132,10 +157,18 @@ def examine_nodes(
     return outcomes | session.pool.run_on_each(reached, examine_again, FACTS_TIMEOUT_S, "examining")
 
 
+def ask_for_examination(shell: Shell, targets: ProbeTargets) -> Examination:
+    return send(shell, replace(call(examine, QUESTION, targets), inspection=InspectNode(targets)))
+
+
 def explain_unreached(outcome: Outcome[ExaminedNode]) -> Unreached:
-    """Return why the examination of a node failed, and whether an untrusted host key was the cause."""
     failure = outcome.failure
-    return Unreached(str(failure), distrusted=isinstance(failure, TrustError), is_offline=isinstance(failure, OfflineError))
+    return Unreached(
+        str(failure),
+        distrusted=isinstance(failure, TrustError),
+        is_offline=isinstance(failure, OfflineError),
+        has_refused=type(failure) is ProvisionError,
+    )
 
 
 def inspect_secrets(path: Path) -> SecretsState:

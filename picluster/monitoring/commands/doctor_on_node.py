@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Mapping
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from picluster.agent.system.sensors import Sensors
 from picluster.core.model.inventory import Inventory
@@ -21,12 +19,10 @@ from picluster.monitoring.doctor.evidence import (
     Evidence,
     ExaminedNode,
     Network,
+    build_examined_node,
     list_probe_targets,
-    parse_examined_node,
 )
-from picluster.monitoring.remote import diagnostics
-from picluster.provision.facts import read_facts
-from picluster.provision.remote import facts
+from picluster.monitoring.remote.diagnostics import examine
 from picluster.provision.remote.node import Node
 
 
@@ -37,21 +33,12 @@ def gather_local_evidence(network: Network) -> Evidence:
     except InventoryError:
         inventory = None
     targets = list_probe_targets(inventory, network)
-    raw_facts, signs = collect_facts_and_signs({**targets, "ranged": targets["floating"]})
-    node_facts = read_facts(raw_facts)
-    examined_nodes = [add_local_readings(parse_examined_node(node_facts.host_name, node_facts, signs))]
+    examination = examine(Node(), QUESTION, replace(targets, ranged=targets.floating))
+    examined_nodes = [_add_local_readings(build_examined_node(examination.facts.host_name, examination))]
     return Evidence(examined_nodes, inventory, network=network, program=shlex.join(build_picluster_command()))
 
 
-def collect_facts_and_signs(targets: Mapping[str, Collection[str]]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Collect the facts and the diagnostic signs of this machine, as the two dictionaries that a controller gets. `targets`,
-    from `list_probe_targets`, has the addresses to probe on the network and the shared folders to search."""
-    node = Node()
-    raw_facts = facts.collect_facts(node, {kind: list(names) for kind, names in asdict(QUESTION).items()})
-    return raw_facts, diagnostics.collect_evidence(node, raw_facts, **targets)
-
-
-def add_local_readings(examined: ExaminedNode) -> ExaminedNode:
+def _add_local_readings(examined: ExaminedNode) -> ExaminedNode:
     """Add the readings and kernel checks that the companion and the agent would report, if they do not run."""
     if not examined.sensed:
         examined = replace(examined, vitals=Sensors().read(), sensed=True)

@@ -1,5 +1,6 @@
 """What is wrong with a cluster, and how to fix it: small pure functions from evidence to findings.
 
+    signs          what a node probes, and its answer
     evidence       what was observed: on each node, on the network, beside the inventory
     findings       the result of a check: a verdict, its evidence and the fix
     *_checks       the checks themselves: of boards, system settings, network, cluster and secrets

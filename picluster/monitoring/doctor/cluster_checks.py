@@ -39,6 +39,8 @@ def _advise_on_unreached(evidence: Evidence, name: str) -> str:
     """Blame power and cable only if neither the other nodes nor mDNS know better."""
     if evidence.unreached[name].is_offline:
         return "Connect this computer to the same network as the Pis"
+    if evidence.unreached[name].has_refused:
+        return ""
     snapshot = choose_best_snapshot(evidence)
     places = [
         node.endpoint.rpartition(":")[0]

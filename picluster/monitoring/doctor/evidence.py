@@ -7,26 +7,29 @@ need it report that.
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
 from pathlib import Path
 from typing import TypeVar
 
+from picluster import __version__
 from picluster.agent.install.agent import CONFIGURATION
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import BACKUP_RECORDS_PATH
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import MdnsReception, is_container_bridge
-from picluster.core.model.serialization import Plain, from_plain
+from picluster.core.model.serialization import to_plain
 from picluster.core.model.service_notes import ports_stamp_name
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.status import read_status
 from picluster.core.model.vitals import Vitals
-from picluster.core.vitals.card_usage import CardUser
 from picluster.discovery.scan.hosts import Host
 from picluster.discovery.scan.matching import classify_hosts
 from picluster.errors import ControlError
+from picluster.monitoring.doctor.signs import ArpProbe, Examination, ProbeTargets, Signs
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import CONTEXT_QUERY
 from picluster.provision.nodes.shell import Shell
@@ -53,89 +56,6 @@ QUESTION = FactsQuery(
     stamps=(ports_stamp_name("front-door"),),
 )
 """Which of a node's facts the checks need."""
-
-
-@frozen_dataclass
-class ArpReply:
-    """An answer by ARP: the machine that claims an address."""
-
-    address: str
-    mac: str
-
-
-@frozen_dataclass
-class ArpProbe:
-    """Which addresses were asked for by ARP on one link, and the answers."""
-
-    interface: str
-    asked: tuple[str, ...]
-    heard: tuple[ArpReply, ...]
-
-
-@frozen_dataclass
-class DhcpProbe:
-    """What the DHCP server offered when a node requested a floating address, or its neighbours."""
-
-    address: str
-    """The floating address."""
-    wished: tuple[str, ...]
-    """The addresses that the node requested."""
-    offered: tuple[str, ...]
-    """The address that was offered for each request; an empty string where no answer came."""
-
-
-@frozen_dataclass
-class PowerSaving:
-    """Whether a Wi-Fi interface saves power; None: unknown."""
-
-    interface: str
-    on: bool | None
-
-
-@frozen_dataclass
-class FixedAddress:
-    """A configuration file that gives a node a floating address permanently."""
-
-    file: str
-    address: str
-
-
-@frozen_dataclass
-class SecurityUpdates:
-    """How many security updates are pending on a node, and how long ago apt counted them."""
-
-    count: int
-    age_s: float
-
-
-@frozen_dataclass
-class Signs:
-    """What `picluster.monitoring.remote.diagnostics` found."""
-
-    answers: tuple[ArpProbe, ...] | None = None
-    """The ARP probe of each interface; None if the node program may not send ARP."""
-    wishes: tuple[DhcpProbe, ...] | None = ()
-    """The DHCP probes, which only one node makes; None if the node program may not ask the DHCP server."""
-    power_saving: tuple[PowerSaving, ...] = ()
-    bootloader: str | None = None
-    """The settings in a Pi's EEPROM, a line `NAME=value` each; None where the firmware does not report them."""
-    network_manager: str | None = None
-    """NetworkManager's configuration, all its files joined."""
-    fixed: tuple[FixedAddress, ...] = ()
-    resolver: str = ""
-    """The DNS servers that the node asks, as a resolv.conf (man 5 resolv.conf)."""
-    dns_by_ipv6: str | None = None
-    """The DNS servers that NetworkManager got by IPv6, a line `IP6.DNS[1]:ADDRESS` each; None where it does not run."""
-    dns_devices: str | None = None
-    """The MACs of devices that asked the node for names, as `nft` lists them; None where nobody counts."""
-    databases: tuple[str, ...] = ()
-    """SQLite databases on folders that the node shares at the moment."""
-    card_users: tuple[CardUser, ...] = ()
-    """What takes the most space on the node's card, if the card is nearly full."""
-    card_written_bytes: int | None = None
-    """What was written to its SD card since the boot; None if it has none."""
-    security_updates: SecurityUpdates | None = None
-    """The pending security updates; None if apt has not counted them."""
 
 
 @frozen_dataclass
@@ -190,6 +110,8 @@ class Unreached:
     """Whether something answers there, with another host key than the node's."""
     is_offline: bool = False
     """Whether this machine has no network."""
+    has_refused: bool = False
+    """Whether the login has worked, and the node has said why it cannot be examined."""
 
 
 @frozen_dataclass
@@ -280,23 +202,20 @@ class Evidence:
         return " ".join(["picluster up", *([self.place] if self.place else ()), "--limit", nodes, *options])
 
 
-def list_probe_targets(inventory: Inventory | None, network: Network | None = None) -> dict[str, tuple[str, ...]]:
-    """Return what the nodes should probe, as arguments of `picluster.monitoring.remote.diagnostics`.
-
-    These are the IPv4 addresses of the cluster's machines, the floating addresses, and the folders that the cluster shares.
-    """
+def list_probe_targets(inventory: Inventory | None, network: Network | None = None) -> ProbeTargets:
+    """Return what all nodes should probe, which leaves out the DHCP server."""
     if inventory is None:
-        return {"addresses": (), "floating": (), "shared": ()}
+        return ProbeTargets()
     floating = [floating.address for floating in inventory.configuration.addresses]
     inventory_addresses = [node.address for node in inventory.nodes if node.address is not None]
     matches = classify_hosts(network.hosts, inventory)[0] if network is not None else ()
     discovered_addresses = [host for match in matches if match.node for host in match.host.addresses]
     all_addresses = dict.fromkeys(map(str, (*inventory_addresses, *discovered_addresses, *floating)))
-    return {
-        "addresses": tuple(address for address in all_addresses if ":" not in address),
-        "floating": tuple(str(address) for address in floating if address.version == 4),
-        "shared": list_shared_folders(inventory),
-    }
+    return ProbeTargets(
+        addresses=tuple(address for address in all_addresses if ":" not in address),
+        floating=tuple(str(address) for address in floating if address.version == 4),
+        shared=list_shared_folders(inventory),
+    )
 
 
 def list_shared_folders(inventory: Inventory) -> tuple[str, ...]:
@@ -305,16 +224,18 @@ def list_shared_folders(inventory: Inventory) -> tuple[str, ...]:
     return tuple(dict.fromkeys(volume.path for service in file_servers for volume in service.volumes))
 
 
-def parse_examined_node(node: str, facts: Facts, raw_signs: Mapping[str, Plain]) -> ExaminedNode:
-    """Build an `ExaminedNode` from a node's facts and the diagnostics that the node program reports.
+def hash_question() -> str:
+    """Two programs get the same digest if they have the same version and ask for the same facts."""
+    return hashlib.sha256(json.dumps([__version__, to_plain(QUESTION)]).encode()).hexdigest()
 
-    The diagnostics have no status if no agent answers, and an agent of another version may have no snapshot. Raises
-    TypeError or ValueError if `raw_signs` is malformed.
-    """
+
+def build_examined_node(node: str, examination: Examination) -> ExaminedNode:
+    """It has no snapshot if no agent answers, or one whose status cannot be read."""
+    facts = examination.facts
     snapshot = None
     with suppress(ControlError):
-        snapshot = read_status(raw_signs.get("status")).cluster
-    examined = ExaminedNode(node, facts, from_plain(Signs, dict(raw_signs)), snapshot)
+        snapshot = read_status(examination.signs.status).cluster
+    examined = ExaminedNode(node, facts, examination.signs, snapshot)
     vitals = examined.own_view.vitals if examined.own_view is not None else None
     return replace(examined, vitals=_update_disk_usage(vitals or _extract_vitals(facts), facts), sensed=vitals is not None)
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
+from picluster.core.vitals.card_usage import CardUser
 from picluster.provision.remote.card.containers import list_containers
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
@@ -49,25 +50,25 @@ def is_low_on_space(node: Node) -> bool:
     return 100 * used > (LOW_PERCENT - 1) * (used + space.f_bavail)
 
 
-def find_largest_consumers(node: Node, most_s: float) -> list[dict[str, Any]]:
+def find_largest_consumers(node: Node, most_s: float) -> tuple[CardUser, ...]:
     """Return the few things that use most of the card's space, such as volumes or logs, the largest first. What was not
     reached within `most_s` seconds, or cannot be seen, has the kind `uncounted`."""
     card = os.statvfs(node.locate("/"))
     deadline_s = time.monotonic() + most_s
     counter = _BlockCounter()
-    consumers: dict[tuple[str, str], dict[str, Any]] = {}
+    consumers: dict[tuple[str, str], CardUser] = {}
     for kind, name, path in _list_paths_to_measure(node):
         if _is_on_card(path, card):
             # A place with a million files must leave time for the others.
             remaining_s = deadline_s - time.monotonic()
             sizes = counter.measure_tree(path, remaining_s if kind == "other" else remaining_s / 2)
-            consumer = consumers.setdefault((kind, name), {"kind": kind, "name": name, "bytes": 0})
-            consumer["bytes"] += sizes[()]
-            consumer["folder"] = _name_largest_folder(sizes) if kind in ("container", "local-data", "other") else ""
+            earlier_bytes = consumers[kind, name].bytes if (kind, name) in consumers else 0
+            folder = _name_largest_folder(sizes) if kind in ("container", "local-data", "other") else ""
+            consumers[kind, name] = CardUser(kind, earlier_bytes + sizes[()], name, folder)
     used_bytes = (card.f_blocks - card.f_bfree) * card.f_frsize
-    uncounted = {"kind": "uncounted", "bytes": used_bytes - sum(consumer["bytes"] for consumer in consumers.values())}
-    large = [consumer for consumer in (*consumers.values(), uncounted) if consumer["bytes"] > used_bytes // 50]
-    return sorted(large, key=lambda consumer: -consumer["bytes"])[:MOST_USERS]
+    uncounted = CardUser("uncounted", used_bytes - sum(consumer.bytes for consumer in consumers.values()))
+    large = [consumer for consumer in (*consumers.values(), uncounted) if consumer.bytes > used_bytes // 50]
+    return tuple(sorted(large, key=lambda consumer: -consumer.bytes)[:MOST_USERS])
 
 
 def _list_paths_to_measure(node: Node) -> Iterator[tuple[str, str, Path]]:

@@ -30,7 +30,7 @@ from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.serialization import to_plain
 from picluster.core.texts.layout import format_table
 from picluster.inventory.commands.inventory_option import InventoryOption
-from picluster.power.package_updates import PendingUpdates
+from picluster.power.remote.updates import PendingUpdates
 from picluster.power.system_update import NodeUpdateProgress, SystemUpdate, UpdateSurvey
 from picluster.power.update_readiness import list_services_bound_to
 from picluster.provision.commands.chosen_nodes import LimitOption, open_inventory, select_nodes

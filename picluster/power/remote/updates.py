@@ -10,14 +10,16 @@ import os
 import re
 import shlex
 import shutil
-from typing import Any
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.marks import STANDBY_MARK
 from picluster.provision.remote.node import Node
-from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.apt import (
     APT_GET,
@@ -46,45 +48,102 @@ REPLACED = re.compile(r" r-xp .* /(?:usr|lib|s?bin)/.* \(deleted\)$", re.MULTILI
 REBOOT_REQUIRED = "/run/reboot-required"
 
 
-def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    """Handle the request `updates`, whose `action` is to `list`, `download` or `install` package updates, or to `clean` old
-    kernels away. The answer has the updates that are pending afterwards."""
-    with lock_node(node, request.get("who", "")):
-        context = StepContext(node)
-        if request["action"] == "list":
-            channel.send("updates", updates=list_updates(context))
-        else:
-            wait_for_lock(context)
-            {"download": _download_updates, "clean": _remove_old_kernels, "install": _install_updates}[request["action"]](
-                context
-            )
-            sync_system(context)
-            channel.send("updates", updates=_list_pending_updates(context))
+@frozen_dataclass
+class Package:
+    """The pending update of one Debian package."""
+
+    name: str
+    old: str
+    """The installed version; empty for a new package that an update brings along."""
+    new: str
+    security: bool = False
+    """Whether it comes from a security archive, or is Raspberry Pi's kernel or its build of a fix by Debian."""
+    boot: bool = False
+    """Whether it takes effect only at a boot: a kernel, or firmware."""
 
 
-def list_updates(context: StepContext) -> dict[str, Any]:
-    """Refresh the package lists, as apt's own timer does each day, and return the pending updates. If the refresh fails,
-    `stale_lists` has the reason."""
-    wait_for_lock(context)
-    discard_damaged_lists(context)
-    try:
-        _run_apt_get(context, "--error-on=any", "update")
-    except Failure as failure:
-        return {**_list_pending_updates(context), "stale_lists": str(failure)}
-    return _list_pending_updates(context)
+@frozen_dataclass
+class PendingUpdates:
+    """The state of a node's package updates."""
+
+    packages: tuple[Package, ...] = ()
+    held_back: tuple[str, ...] = ()
+    """Packages that are on hold, or whose update would remove another one."""
+    reboot: str = ""
+    """Why the node needs a reboot now; empty if it does not."""
+    interrupted: bool = False
+    """Whether an earlier update did not finish."""
+    on_our_standby: bool = False
+    """Whether an earlier update left it on standby."""
+    stale_lists: str = ""
+    """Why not all package lists could be refreshed."""
+
+    @property
+    def new_release(self) -> bool:
+        """Whether the updates would lead to the next release of the distribution, as the source `stable` does one day.
+
+        The version of base-files begins with a number that changes with each release.
+        """
+
+        def release_number(version: str) -> str:
+            return version.replace("ubuntu", ".").replace("+", ".").partition(".")[0]
+
+        return any(
+            package.name == "base-files" and release_number(package.old) != release_number(package.new)
+            for package in self.packages
+        )
 
 
-def _download_updates(context: StepContext) -> None:
-    """Download the pending updates, after removing old kernels if space is short. Raises Failure if there is no room to
-    install them.
+def list_updates(node: Node, who: str) -> PendingUpdates:
+    """Refresh the package lists first, as apt's own timer does each day."""
+    with _lock_packages(node, who) as context:
+        discard_damaged_lists(context)
+        try:
+            _run_apt_get(context, "--error-on=any", "update")
+        except Failure as failure:
+            return replace(_list_pending_updates(context), stale_lists=str(failure))
+        return _list_pending_updates(context)
+
+
+def download_updates(node: Node, who: str) -> PendingUpdates:
+    """Remove old kernels first if space is short. Raises Failure if there is no room to install the updates.
 
     apt checks the room for its downloads only. dpkg would fail halfway, and could leave a node that does not boot.
     """
-    if _describe_space_shortage(context):
-        _remove_old_kernels(context)
-    _run_apt_get(context, "--download-only", *UPGRADE)
-    if shortage := _describe_space_shortage(context):
-        raise Failure(f"{shortage}. Free up space there, then run this again")
+    with _lock_packages(node, who) as context:
+        if _describe_space_shortage(context):
+            _purge_old_kernels(context)
+        _run_apt_get(context, "--download-only", *UPGRADE)
+        if shortage := _describe_space_shortage(context):
+            raise Failure(f"{shortage}. Free up space there, then run this again")
+        sync_system(context)
+        return _list_pending_updates(context)
+
+
+def install_updates(node: Node, who: str) -> PendingUpdates:
+    """Repair an interrupted dpkg first. A new kernel or firmware marks the node as needing a reboot."""
+    with _lock_packages(node, who) as context:
+        repair_dpkg(context)
+        if any(package.boot for package in _list_pending_updates(context).packages):
+            node.locate(REBOOT_REQUIRED).touch()
+        _run_apt_get(context, KEEP_NO_ARCHIVES, *UPGRADE)
+        sync_system(context)
+        return _list_pending_updates(context)
+
+
+def remove_old_kernels(node: Node, who: str) -> None:
+    with _lock_packages(node, who) as context:
+        _purge_old_kernels(context)
+        sync_system(context)
+
+
+@contextmanager
+def _lock_packages(node: Node, who: str) -> Iterator[StepContext]:
+    """Keep other controllers out, and wait until no other program uses dpkg."""
+    with lock_node(node, who):
+        context = StepContext(node)
+        wait_for_lock(context)
+        yield context
 
 
 def _describe_space_shortage(context: StepContext) -> str:
@@ -93,7 +152,7 @@ def _describe_space_shortage(context: StepContext) -> str:
     node = context.node
     growth = GROWTH.search("\n".join(_run_apt_get(context, "--print-uris", *UPGRADE)))
     needed_bytes = {"/": float(growth[1].replace(",", "")) * UNITS[growth[2]] if growth else 0.0}
-    names = [package["name"] for package in _list_pending_updates(context)["packages"] if package["boot"]]
+    names = [package.name for package in _list_pending_updates(context).packages if package.boot]
     for folder in ("/boot", "/boot/firmware") if names else ():
         # Each new kernel gets an initramfs, and both may be written beside the old ones.
         kernels = sum(bool(re.match(r"linux-image-\d", name)) for name in names)
@@ -111,7 +170,7 @@ def _measure_boot_files(node: Node, folder: str) -> int:
     return sum(max((file.lstat().st_size for file in files), default=0) for files in files_by_kind)
 
 
-def _remove_old_kernels(context: StepContext) -> None:
+def _purge_old_kernels(context: StepContext) -> None:
     """Purge the kernel packages that `apt-get autoremove` would remove; apt keeps the running kernel and one more. Other
     packages that it finds needless stay, since the owner may use them."""
     running_version = re.match(r"[\d.]*", context.node.read_if_possible("/proc/sys/kernel/osrelease"))
@@ -120,35 +179,22 @@ def _remove_old_kernels(context: StepContext) -> None:
         _run_apt_get(context, "purge", *names)
 
 
-def _install_updates(context: StepContext) -> None:
-    """Repair an interrupted dpkg, and install all pending updates. A new kernel or firmware marks the node as needing a
-    reboot."""
-    repair_dpkg(context)
-    if any(package["boot"] for package in _list_pending_updates(context)["packages"]):
-        context.node.locate(REBOOT_REQUIRED).touch()
-    _run_apt_get(context, KEEP_NO_ARCHIVES, *UPGRADE)
-
-
-def _list_pending_updates(context: StepContext) -> dict[str, Any]:
-    """Simulate an upgrade, and return the pending and held-back packages, whether an earlier update was interrupted, and any
-    reason to reboot."""
+def _list_pending_updates(context: StepContext) -> PendingUpdates:
     node = context.node
     is_broken = DpkgRecords(context.node).is_broken
     lines = _run_apt_get(context, "--simulate", *(["--fix-broken"] if is_broken else []), *UPGRADE)
-    packages = [
-        {"name": name, "old": old or "", "new": new, "security": _is_security_update(name, old, new, source)}
-        | {"boot": bool(BOOT_PACKAGES.match(name))}
+    packages = tuple(
+        Package(name, old or "", new, _is_security_update(name, old, new, source), boot=bool(BOOT_PACKAGES.match(name)))
         for name, old, new, source in (match.groups() for match in map(INSTALL.match, lines) if match)
-    ]
+    )
     held_back = re.search(r"have been kept back:\n((?: .*\n)*)", "\n".join(lines))
-    return {
-        "packages": packages,
-        "held_back": held_back[1].split() if held_back else [],
-        "interrupted": is_broken or node.locate(STANDBY_MARK).exists(),
-        "on_our_standby": node.locate(STANDBY_MARK).exists(),
-        "reboot": _find_reason_to_reboot(node),
-        "stale_lists": "",
-    }
+    return PendingUpdates(
+        packages=packages,
+        held_back=tuple(held_back[1].split()) if held_back else (),
+        reboot=_find_reason_to_reboot(node),
+        interrupted=is_broken or node.locate(STANDBY_MARK).exists(),
+        on_our_standby=node.locate(STANDBY_MARK).exists(),
+    )
 
 
 def _is_security_update(name: str, old_version: str | None, new_version: str, source: str) -> bool:
@@ -190,7 +236,6 @@ def _run_apt_get(context: StepContext, *arguments: str) -> list[str]:
     lines: list[str] = []
 
     def handle_line(line: str) -> None:
-        """Keep a line of apt's output, and report it to the controller if it shows progress."""
         lines.append(line)
         if line.startswith(("Get:", "Unpacking ", "Setting up ", "Removing ")):
             context.wait(line)

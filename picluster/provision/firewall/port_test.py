@@ -12,11 +12,12 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.provision.facts import Facts
 from picluster.provision.firewall.needs import PortQuery, list_needed_ports
-from picluster.provision.firewall.requests import CollectProbes, GetFirewall, ListenForProbes, Probe, SendProbes
+from picluster.provision.firewall.remote.probes import Probe, collect_probes, listen_for_probes, send_probes
+from picluster.provision.firewall.remote.state import read_firewall
 from picluster.provision.firewall.verdict import Blockage, Target, find_own_address, judge_incoming, judge_outgoing
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.requests import NodeRequest
+from picluster.provision.nodes.requests import NodeRequest, call
 
 Value = TypeVar("Value")
 ASK_S = 40.0
@@ -44,7 +45,7 @@ class PortTest:
         nodes = [node for node in inventory.nodes if node.name in facts]
         addresses = {node.name: own for node in nodes if (own := find_own_address(inventory, node, facts[node.name]))}
         nodes = [node for node in nodes if node.name in addresses]
-        firewalls = self._ask(nodes, lambda name: GetFirewall(addresses[name].address))
+        firewalls = self._ask(nodes, lambda name: call(read_firewall, addresses[name].address))
         if not any(firewall.filters for firewall in firewalls.values()):
             return PortFindings((), self._failures)
         known = {node.name: str(node.address) for node in inventory.nodes if node.address and node.address.version == 4}
@@ -78,12 +79,12 @@ class PortTest:
         }
         probes = {name: list(dict.fromkeys(probe for probe, _ in pairs)) for name, pairs in wanted.items()}
         guarded = [node for node in nodes if targets[node.name].firewall.filters]
-        listening = self._ask(guarded, lambda _: ListenForProbes(token))
-        refused = self._ask(senders, lambda name: SendProbes(token, numbers[name], probes[name]))
+        listening = self._ask(guarded, lambda _: call(listen_for_probes, token))
+        refused = self._ask(senders, lambda name: call(send_probes, token, numbers[name], probes[name]))
         sent = [probe.address for name in refused for probe in probes[name] if probe not in refused[name]]
         arrivals = self._ask(
             [node for node in guarded if node.name in listening],
-            lambda name: CollectProbes(token, sent.count(targets[name].own.address)),
+            lambda name: call(collect_probes, token, sent.count(targets[name].own.address)),
         )
         blockages: list[Blockage] = []
         for name, target in targets.items():

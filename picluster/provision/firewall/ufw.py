@@ -8,6 +8,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.provision.firewall.needs import NeededPort
+from picluster.provision.firewall.remote.state import UfwSettings
 
 ANYWHERE = IPv4Network("0.0.0.0/0")
 CONTAINERS = IPv4Network("10.88.0.0/16")
@@ -48,12 +49,8 @@ class UfwRule:
         return has_number and self.protocol in ("any", port.protocol)
 
 
-@frozen_dataclass
-class Ufw:
-    rules: tuple[str, ...] = ()
-    """The lines `### tuple ###` of /etc/ufw/user.rules: action, protocol, port and address of the destination, the same
-    of the source, optionally two application profiles, the direction with an interface, and optionally a comment."""
-    accepts_by_default: bool = False
+class Ufw(UfwSettings):
+    """Tells what these settings do to a port."""
 
     def list_rules(self, port: NeededPort) -> Iterator[UfwRule]:
         """Yield the rules for incoming packets to the port, at whichever address, in their order."""

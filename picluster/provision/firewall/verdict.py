@@ -13,8 +13,9 @@ from picluster.core.model.local_network import is_container_bridge
 from picluster.core.texts.amounts import join_with_and
 from picluster.provision.facts import Facts
 from picluster.provision.firewall.needs import NeededPort, Use
-from picluster.provision.firewall.requests import Arrival, FirewallState
-from picluster.provision.firewall.ufw import ANYWHERE, BRIDGE, BRIDGES, CONTAINERS, format_rules
+from picluster.provision.firewall.remote.probes import Arrival
+from picluster.provision.firewall.remote.state import FirewallState
+from picluster.provision.firewall.ufw import ANYWHERE, BRIDGE, BRIDGES, CONTAINERS, Ufw, format_rules
 
 
 @frozen_dataclass
@@ -42,6 +43,11 @@ class Target:
     """The addresses of the other nodes, as far as they are known."""
 
     @property
+    def ufw(self) -> Ufw | None:
+        settings = self.firewall.ufw
+        return Ufw(settings.rules, settings.accepts_by_default) if settings else None
+
+    @property
     def located_ports(self) -> list[NeededPort]:
         """The ports, each with the address at which it is called."""
         return [replace(port, at=port.at or self.own.address) for port in self.ports]
@@ -53,7 +59,7 @@ class Target:
 
     def list_probed_ports(self, sender: str) -> list[NeededPort]:
         """A port with `ufw limit` is left out, since probes would count against the sender."""
-        ufw = self.firewall.ufw
+        ufw = self.ufw
         return [
             port
             for port in self.ports
@@ -83,9 +89,9 @@ class Blockage:
     def describe(self) -> str:
         unique = {(port.numbers, port.protocol): port for port in reversed(self.ports)}
         ports = join_with_and([str(port) for port in sorted(unique.values(), key=lambda port: port.number)])
-        way = "outgoing traffic to " * self.is_outgoing
-        callers = " for its own containers" * self.is_for_containers
-        return f"the firewall of {self.node}{' (ufw)' * bool(self.rules)} blocks {way}{ports}{callers}"
+        way = "outgoing traffic to " if self.is_outgoing else ""
+        callers = " for its own containers" if self.is_for_containers else ""
+        return f"the firewall of {self.node}{' (ufw)' if self.rules else ''} blocks {way}{ports}{callers}"
 
 
 def find_own_address(inventory: Inventory, node: Node, facts: Facts) -> OwnAddress | None:
@@ -110,7 +116,7 @@ def judge_incoming(target: Target, arrivals: Mapping[str, Sequence[Arrival]]) ->
     """Yield what ufw blocks, and then what another firewall does. `arrivals` are by the sender's name."""
     if not target.firewall.filters:
         return
-    ufw = target.firewall.ufw
+    ufw = target.ufw
     own = target.own
     by_rule: dict[tuple[str, IPv4Network, str], list[NeededPort]] = defaultdict(list)
     by_others = []
@@ -151,7 +157,7 @@ def _judge_own_containers(target: Target, offered: Sequence[NeededPort]) -> Iter
 
     `offered` are the ports that get a rule for the home. A rule of the owner's that applies to containers stands.
     """
-    ufw = target.firewall.ufw
+    ufw = target.ufw
     if ufw is None or ufw.accepts_by_default:
         return
     senders = (target.own.home, *map(IPv4Network, target.peers.values()))
@@ -176,4 +182,4 @@ def judge_outgoing(sender: Target, refused: Sequence[tuple[str, NeededPort]]) ->
     if by_network and sender.firewall.filters:
         rules = (rule for network, ports in by_network.items() for rule in format_rules("allow out", network, ports))
         ports = tuple(dict.fromkeys(port for ports in by_network.values() for port in ports))
-        yield Blockage(sender.name, ports, tuple(rules) if sender.firewall.ufw else (), is_outgoing=True)
+        yield Blockage(sender.name, ports, tuple(rules) if sender.ufw else (), is_outgoing=True)

@@ -1,27 +1,24 @@
-"""Calls to the program on a node: ask for its facts, examine it, apply steps, undo everything.
+"""Calls to the program on a node: ask for its facts, apply steps, undo everything.
 
 `picluster.provision.remote` has the protocol. Progress messages go to `emit`.
 """
 
 from __future__ import annotations
 
-import hashlib
-import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
-from typing import Any
 
-from picluster import __version__
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.errors import ProvisionError
-from picluster.provision.facts import Facts, FactsQuery, read_facts
+from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.progress import Progress, ProgressKind
-from picluster.provision.nodes.requests import NO_RESULT, RemoteRequest, Reply, SoftwareRequest, last_answer
+from picluster.provision.nodes.requests import RemoteRequest, call
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.steps import Blob, Step, StoredBlob, encode_step
 
 FACTS_TIMEOUT_S = 90.0
@@ -29,7 +26,6 @@ FACTS_TIMEOUT_S = 90.0
 cards."""
 
 Emit = Callable[[Progress], None]
-Examination = tuple[Facts, Mapping[str, Any]]
 
 
 @frozen_dataclass
@@ -47,59 +43,6 @@ class StepCounts:
     done: int
     changed: int
     """Steps that changed something."""
-
-
-class GetFacts(RemoteRequest[Facts]):
-    """Ask a node for its facts."""
-
-    do = "facts"
-    question: FactsQuery
-
-    def message(self) -> Mapping[str, object]:
-        return {"question": asdict(self.question)}
-
-    def read(self, answers: Iterable[Answer]) -> Facts:
-        return read_facts(last_answer(answers, "facts")["facts"])
-
-
-class Examine(RemoteRequest[Examination]):
-    """Get the facts, and the signs for `picluster doctor`."""
-
-    do = "examine"
-    question: FactsQuery
-    addresses: Sequence[str] = ()
-    floating: Sequence[str] = ()
-    ranged: Sequence[str] = ()
-    shared: Sequence[str] = ()
-
-    def inspection(self) -> SoftwareRequest[Examination | None]:
-        """Return the form of this request that the installed picluster can answer without a sudo password."""
-        return _InspectNode(self)
-
-    def read(self, answers: Iterable[Answer]) -> Examination:
-        received = list(answers)
-        return read_facts(last_answer(received, "facts")["facts"]), last_answer(received, "signs")["signs"]
-
-
-class _InspectNode(SoftwareRequest[Examination | None]):
-    """Have the installed picluster examine the node. It answers only if it would ask for the same facts as the
-    controller."""
-
-    request: Examine
-
-    def arguments(self) -> tuple[str, ...]:
-        """Return `examine` and the request as JSON, in which a digest stands for the query for facts."""
-        message = {**self.request.message(), "question": hash_facts_query(self.request.question)}
-        return ("examine", json.dumps(message, separators=(",", ":")))
-
-    def read(self, reply: Reply) -> Examination | None:
-        """Return the facts and the evidence for `picluster doctor`, or None if the installed picluster has not answered.
-        Raises ProvisionError if the answer is incomplete."""
-        if reply.code or reply.result is None:
-            return None
-        if not {"facts", "signs"} <= reply.result.keys():
-            raise ProvisionError(NO_RESULT)
-        return read_facts(reply.result["facts"]), reply.result["signs"]
 
 
 class _StepsRequest(RemoteRequest[StepCounts]):
@@ -149,13 +92,7 @@ def label_steps(changes: Iterable[Change]) -> tuple[LabelledStep, ...]:
 def ask_facts(shell: Shell, question: FactsQuery) -> Facts:
     """Fetch all requested facts from a node in one round trip. Raises AccessError, or ProvisionError if the node gives no
     answer."""
-    return send(shell, GetFacts(question))
-
-
-def hash_facts_query(question: FactsQuery) -> str:
-    """Return the SHA-256 of picluster's version and the query. Two programs get the same digest if they have the same
-    version and ask for the same facts."""
-    return hashlib.sha256(json.dumps([__version__, asdict(question)]).encode()).hexdigest()
+    return send(shell, call(collect_facts, question))
 
 
 def apply_steps(

@@ -58,10 +58,6 @@ FIRST_MODULES = (
     "picluster.services.volume_data.remote.volume_file",
     "picluster.volumes.remote.delete_volume",
     "picluster.volumes.remote.holdings",
-    "picluster.monitoring.remote.diagnostics",
-    "picluster.power.remote.updates",
-    "picluster.provision.firewall.remote.probes",
-    "picluster.provision.firewall.remote.state",
     *(
         ".".join((__name__, *path.relative_to(Path(__file__).parent).with_suffix("").parts))
         for path in Path(__file__).parent.rglob("[!_]*.py")

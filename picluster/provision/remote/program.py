@@ -20,11 +20,8 @@ from picluster.provision.remote.protocol import ControllerChannel, ControllerGon
 from picluster.provision.software.standalone_loader import ModuleFinder
 
 HANDLER_MODULES = {
-    "facts": "picluster.provision.remote.facts",
-    "examine": "picluster.monitoring.remote.diagnostics",
     "apply": "picluster.provision.remote.apply",
     "undo": "picluster.provision.remote.undo",
-    "updates": "picluster.power.remote.updates",
     "volume_file": "picluster.services.volume_data.remote.volume_file",
     "holdings": "picluster.volumes.remote.holdings",
     "edit": "picluster.controller.edits.remote.carry",
@@ -32,8 +29,6 @@ HANDLER_MODULES = {
     "layer_usage": "picluster.services.layers.remote.layer_usage",
     "delete_volume": "picluster.volumes.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
-    "firewall": "picluster.provision.firewall.remote.state",
-    "probe": "picluster.provision.firewall.remote.probes",
 }
 """The module that answers each request, with its function `serve(channel, node, request)`."""
 TERMINATION_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)

@@ -2,7 +2,8 @@
 
 from picluster.core.model.messages import DataReports
 from picluster.failover.wire.fragments import split_into_fragments
-from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode, Signs
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+from picluster.monitoring.doctor.signs import Signs
 from picluster.monitoring.web.routes import Routes
 from picluster.provision.facts import Facts
 from picluster.sites.checks import check_site_names

@@ -5,6 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from picluster.lab.booted.machine import build_nsenter_prefix
+from picluster.provision.facts import FactsQuery
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.steps import (
     ChangeUnit,
     InstallPackages,
@@ -79,8 +82,8 @@ def apply(stage: FreshStage, steps: tuple[Step, ...]) -> list[bool]:
 
 def facts(stage: FreshStage, **question: list[str]) -> dict[str, Any]:
     with session(stage) as said:
-        (told,) = said.ask({"do": "facts", "question": question})
-    found: dict[str, Any] = told["facts"]
+        (told,) = said.call("/", call(collect_facts, FactsQuery(**question)))
+    found: dict[str, Any] = told["value"]
     return found
 
 

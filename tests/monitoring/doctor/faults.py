@@ -11,12 +11,9 @@ from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import NodeState, ServiceView
 from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import run_checks
-from picluster.monitoring.doctor.evidence import (
-    ArpReply,
-    Evidence,
-    ExaminedNode,
-)
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding
+from picluster.monitoring.doctor.signs import ArpReply
 from picluster.services.evidence import NodeLayers
 from picluster.services.layers.usage import DirectoryUsage
 from tests.monitoring.doctor.scene import (

@@ -29,17 +29,12 @@ from picluster.inventory import load
 from picluster.monitoring.doctor.evidence import (
     AGENT,
     AGENT_CONFIGURATION_FILES,
-    ArpProbe,
-    ArpReply,
-    DhcpProbe,
     Evidence,
     ExaminedNode,
     Network,
-    PowerSaving,
     SecretsState,
-    SecurityUpdates,
-    Signs,
 )
+from picluster.monitoring.doctor.signs import ArpProbe, ArpReply, DhcpProbe, PowerSaving, SecurityUpdates, Signs
 from picluster.provision.facts import AgentFact, Facts, FileFact, InterfaceFact, UnitFact
 from picluster.provision.node_context import COMMAND_LINE, CONTROLLERS, WATCHDOG
 from picluster.services.evidence import NodeLayers

@@ -18,19 +18,8 @@ from picluster.core.model.vitals import PartFailure
 from picluster.core.vitals import Rating
 from picluster.discovery.scan.hosts import merge_into_hosts
 from picluster.monitoring.doctor.checks import CHECKS, all_checks, run_checks
-from picluster.monitoring.doctor.evidence import (
-    AGENT,
-    COPY,
-    UFW,
-    ArpReply,
-    DhcpProbe,
-    Evidence,
-    ExaminedNode,
-    FixedAddress,
-    PowerSaving,
-    SecurityUpdates,
-    Unreached,
-)
+from picluster.monitoring.doctor.evidence import AGENT, COPY, UFW, Evidence, ExaminedNode, Unreached
+from picluster.monitoring.doctor.signs import ArpReply, DhcpProbe, FixedAddress, PowerSaving, SecurityUpdates
 from picluster.provision.facts import UnitFact
 from picluster.provision.node_context import CONTROLLERS, WATCHDOG
 from picluster.services.checks import PART as SERVICE_CHECKS

@@ -8,7 +8,7 @@ import pytest
 from picluster.core.model.local_network import Neighbour
 from picluster.discovery.scan.hosts import merge_into_hosts
 from picluster.monitoring.doctor import network_checks
-from picluster.monitoring.doctor.evidence import ArpProbe
+from picluster.monitoring.doctor.signs import ArpProbe
 from picluster.provision.facts import InterfaceFact
 from tests.discovery.scan.scene import agent, workstation
 from tests.monitoring.doctor.scene import FLOATING, HEALTHY, NAMES, address, mac

@@ -9,9 +9,10 @@ from functools import partial
 from picluster.core.texts.layout import wrap_text
 from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.checks import Diagnosis, all_checks, run_checks
-from picluster.monitoring.doctor.evidence import Evidence, PowerSaving, Unreached
+from picluster.monitoring.doctor.evidence import Evidence, Unreached
 from picluster.monitoring.doctor.findings import warning
 from picluster.monitoring.doctor.output import as_json, exit_code, format_diagnoses
+from picluster.monitoring.doctor.signs import PowerSaving
 from tests.monitoring.doctor.scene import HEALTHY, NOW_S, spoiled
 
 NO_COPY = replace(HEALTHY, keeping=replace(HEALTHY.keeping, copied_s=None))  # type: ignore[type-var]

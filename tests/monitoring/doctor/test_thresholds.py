@@ -7,22 +7,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.vitals import Rating
-from picluster.monitoring.doctor.evidence import (
-    SecurityUpdates,
-)
-from tests.monitoring.doctor.faults import (
-    KEEPING,
-    WARNING,
-    facts,
-    findings,
-    signs,
-    snapshot,
-)
-from tests.monitoring.doctor.scene import (
-    HEALTHY,
-    NOW_S,
-    spoiled,
-)
+from picluster.monitoring.doctor.signs import SecurityUpdates
+from tests.monitoring.doctor.faults import KEEPING, WARNING, facts, findings, signs, snapshot
+from tests.monitoring.doctor.scene import HEALTHY, NOW_S, spoiled
 
 
 def loss(percent):

@@ -11,9 +11,11 @@ from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.facts import Facts, InterfaceFact
 from picluster.provision.firewall.commands.offer import FirewallOffer
+from picluster.provision.firewall.remote.state import FirewallState, UfwSettings
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from tests.provision.firewall.test_verdict import INVENTORY
+from tests.support.calls import answer_with, name_called
 
 FACTS = {"pi3": Facts(interfaces=(InterfaceFact("eth0", "", ("192.168.1.23/24",), wireless=False, up=True),))}
 QUESTION = "Add these rules to ufw on pi3? [y/N]"
@@ -23,9 +25,9 @@ class NodeWithUfw:
     def __init__(self):
         self.rules = []
 
-    def talk(self, _request, _blobs=()):
-        yield {"kind": "firewall", "state": {"filters": True, "ufw": {"rules": self.rules}}}
-        yield {"kind": "probes", "refused": [], "arrivals": []}
+    def talk(self, request, _blobs=()):
+        state = FirewallState(filters=True, ufw=UfwSettings(tuple(self.rules)))
+        return answer_with({"read_firewall": state, "listen_for_probes": None}.get(name_called(request), ()))
 
     def run(self, command, _emit, *, root, **_):
         assert root

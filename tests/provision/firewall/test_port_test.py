@@ -19,6 +19,7 @@ from picluster.provision.nodes.prompts import Prompts
 from tests.machines.addresses.router import PLAIN_SWITCH
 from tests.provision.firewall.test_verdict import INVENTORY
 from tests.provision.remote.stage import Session
+from tests.support.calls import name_called
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "nft", "ip")]
 
@@ -55,7 +56,7 @@ class Shell:
         self._requests = requests
 
     def talk(self, request, _blobs=()):
-        self._requests.append(request["do"])
+        self._requests.append(name_called(request))
         return iter(self._session.ask(request))
 
     def close(self):
@@ -118,7 +119,7 @@ def test_exactly_the_blocked_ports_are_found_while_nothing_listens(home):
 
 def test_without_a_firewall_each_node_gets_one_request(home):
     assert home.find_blocked() == {}
-    assert home.requests == ["firewall"] * 3
+    assert home.requests == ["read_firewall"] * 3
 
 
 def test_an_outbound_firewall_is_blamed_on_the_sender(home):

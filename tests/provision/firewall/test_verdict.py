@@ -7,7 +7,8 @@ import pytest
 
 from picluster.inventory import load
 from picluster.provision.firewall.needs import NeededPort, PortQuery, Use, list_needed_ports
-from picluster.provision.firewall.requests import Arrival, FirewallState
+from picluster.provision.firewall.remote.probes import Arrival
+from picluster.provision.firewall.remote.state import FirewallState
 from picluster.provision.firewall.ufw import Ufw, format_rules
 from picluster.provision.firewall.verdict import OwnAddress, Target, judge_incoming
 

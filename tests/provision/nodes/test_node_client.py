@@ -10,12 +10,9 @@ from pathlib import Path
 import pytest
 
 from picluster.errors import AccessError, ProvisionError
-from picluster.monitoring.doctor.evidence import FixedAddress, parse_examined_node
 from picluster.provision import steps
 from picluster.provision.facts import FactsQuery
-from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import (
-    Examine,
     LabelledStep,
     StepCounts,
     apply_steps,
@@ -50,19 +47,6 @@ def test_facts_take_one_question(shell: ChildShell, node: Pretended) -> None:
     facts = ask_facts(shell, FactsQuery(files=("/etc/motd", "/etc/nothing")))
     assert facts.files["/etc/motd"].content == b"hello\n"
     assert "/etc/nothing" not in facts.files
-    assert len(shell.requests) == 1
-
-
-def test_signs_come_with_the_facts_in_one_round_trip(shell: ChildShell, node: Pretended) -> None:
-    node.put("/etc/motd", "hello\n")
-    node.put("/etc/dhcpcd.conf", "static ip_address=10.0.0.5\n")
-    facts, signs = send(shell, Examine(FactsQuery(files=("/etc/motd",)), addresses=(), floating=("10.0.0.5",)))
-    assert facts.files["/etc/motd"].content == b"hello\n"
-    patient = parse_examined_node("pi1", facts, signs)
-    assert patient.signs.fixed == (FixedAddress("/etc/dhcpcd.conf", "10.0.0.5"),)
-    assert patient.snapshot is None
-    assert patient.vitals.disk_percent is not None
-    assert (patient.sensed, patient.vitals.disk_read_only) == (False, False), "what its facts say is known all the same"
     assert len(shell.requests) == 1
 
 

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from picluster.core.model.serialization import to_plain
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.facts import LONGEST_FILE, collect_facts
@@ -29,21 +30,24 @@ ADDRESSES = """[{"ifname": "lo", "addr_info": []},
 
 
 def facts(node: Pretended, **question: tuple[str, ...]) -> dict[str, Any]:
-    asked = json.loads(json.dumps(dataclasses.asdict(FactsQuery(**question))))
-    told: dict[str, Any] = json.loads(json.dumps(collect_facts(node.node(), asked)))
+    told: dict[str, Any] = json.loads(json.dumps(to_plain(collect_facts(node.node(), FactsQuery(**question)))))
     return told
 
 
-def test_every_fact_is_told_and_no_other(node: Pretended) -> None:
+def test_no_fact_is_left_at_its_default(node: Pretended, monkeypatch) -> None:
+    monkeypatch.setattr("picluster.provision.remote.facts.Facts", dict)
     assert set(facts(node)) == {field.name for field in dataclasses.fields(Facts)}
 
 
 def test_a_root_with_nothing_in_it_has_facts_too(tmp_path: Path) -> None:
-    told = collect_facts(
-        Node(str(tmp_path), Commands(str(tmp_path))), dataclasses.asdict(FactsQuery(files=("/a",), units=("b.service",)))
-    )
-    assert told["files"] == told["units"] == told["packages"] == {}
-    assert (told["host_name"], told["architecture"], told["agent"], told["interfaces"]) == ("", "", None, [])
+    told = collect_facts(Node(str(tmp_path), Commands(str(tmp_path))), FactsQuery(files=("/a",), units=("b.service",)))
+    assert told.files == told.units == told.packages == {}
+    assert (told.host_name, told.architecture, told.agent, told.interfaces) == ("", "", None, ())
+
+
+def test_a_secret_stays_one_if_it_is_asked_for_as_a_file_too(node: Pretended) -> None:
+    node.put("/etc/key", "secret")
+    assert facts(node, files=("/etc/key",), secrets=("/etc/key",))["files"]["/etc/key"]["content"] is None
 
 
 def test_files_secrets_and_links(node: Pretended) -> None:

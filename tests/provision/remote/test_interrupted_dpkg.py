@@ -14,7 +14,6 @@ from picluster.power.remote import updates
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.apt import repair_dpkg
 from picluster.provision.remote.steps.dpkg import DpkgRecords
 from tests.needs import need
@@ -64,8 +63,7 @@ class System:
         monkeypatch.setenv("DPKG_ADMINDIR", str(self.root / "var/lib/dpkg"))
         monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
         self.node = Node(str(self.root), Commands())
-        self.context = StepContext(self.node)
-        updates.list_updates(self.context)
+        updates.list_updates(self.node, "me")
 
     def interrupt(self, *arguments):
         """Kills dpkg later and later, always from the same start, and yields in each new state of its records."""
@@ -84,8 +82,8 @@ class System:
             shutil.copytree(saved, self.root)
 
     def update(self):
-        updates.list_updates(self.context)
-        updates._install_updates(self.context)
+        updates.list_updates(self.node, "me")
+        updates.install_updates(self.node, "me")
         assert not DpkgRecords(self.node).is_broken
         installed = DpkgRecords(self.node).installed
         assert installed == {name: (self.root / name).read_text() for name in installed}

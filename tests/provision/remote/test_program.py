@@ -11,6 +11,9 @@ from typing import Any
 
 import pytest
 
+from picluster.provision.facts import FactsQuery
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.lock import LOCK
 from picluster.provision.remote.node import STATE
 from picluster.provision.steps import Blob, MakeEnvironment, Run, Step, Write, encode_step
@@ -44,12 +47,12 @@ def file(name: str) -> Step:
 
 
 def test_facts_then_steps_then_facts_in_one_session(node: Pretended, session: Session) -> None:
-    question = {"do": "facts", "root": str(node.root), "question": {"files": ["/etc/one"]}}
-    (before,) = session.ask(question)
-    assert before["facts"]["files"] == {}
+    question = call(collect_facts, FactsQuery(files=("/etc/one",)))
+    (before,) = session.call(node.root, question)
+    assert before["value"]["files"] == {}
     assert kinds(session.apply(node.root, [file("one"), file("one")])) == ["begin", "done", "begin", "done"]
-    (after,) = session.ask(question)
-    assert after["facts"]["files"]["/etc/one"]["content"] == "b25l"
+    (after,) = session.call(node.root, question)
+    assert after["value"]["files"]["/etc/one"]["content"] == "b25l"
     session.hang_up()
     assert session.process.wait(PATIENCE_S) == 0
 
@@ -74,8 +77,8 @@ def test_blobs_come_with_the_request_and_are_kept(node: Pretended, session: Sess
     wheel = make_wheel("app", {**APP, "big": os.urandom(300_000)})
     step = MakeEnvironment("/opt/app-1", [wheel], "app")
     assert kinds(session.apply(node.root, [step])) == ["begin", "done"]
-    (told,) = session.ask({"do": "facts", "root": str(node.root), "question": {"blobs": [wheel.digest, "other"]}})
-    assert told["facts"]["blobs"] == [wheel.digest]
+    (told,) = session.call(node.root, call(collect_facts, FactsQuery(blobs=(wheel.digest, "other"))))
+    assert told["value"]["blobs"] == [wheel.digest]
 
 
 def test_a_blob_that_is_something_else_is_refused(node: Pretended, session: Session) -> None:
@@ -237,7 +240,7 @@ def test_a_reset_that_is_cut_goes_on(node: Pretended) -> None:
 
 def test_secrets_are_in_no_answer(node: Pretended, session: Session) -> None:
     told = session.apply(node.root, [Write("/etc/key", b"hush-hush", mode=0o600, owner=OWN)])
-    told += session.ask({"do": "facts", "root": str(node.root), "question": {"secrets": ["/etc/key"]}})
+    told += session.call(node.root, call(collect_facts, FactsQuery(secrets=("/etc/key",))))
     words = json.dumps(told)
     assert "hush" not in words
     assert "aHVzaC1odXNo" not in words, "that is how a step has it"

@@ -11,6 +11,9 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from picluster.core.system.network.namespaces import limit_memory, mount_memory
+from picluster.provision.facts import FactsQuery
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.steps import Blob, MakeEnvironment, Write
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 from tests.support.isolation import isolated
@@ -102,10 +105,10 @@ def test_a_read_only_file_system_is_named_and_facts_are_told_nevertheless() -> N
         assert failed["step"] == 0
         assert "/etc/app.conf cannot be written: the file system is read-only" in failed["error"]
         with mount_read_only(node.root), Session({"PATH": str(node.programs)}) as session:
-            (told,) = session.ask({"do": "facts", "root": str(node.root), "question": {"files": ["/etc/app.conf"]}})
+            (told,) = session.call(node.root, call(collect_facts, FactsQuery(files=("/etc/app.conf",))))
             (refused,) = session.apply(node.root, [Write("/etc/app.conf", b"ours", owner=OWN)])
-        assert told["facts"]["read_only"] is True
-        assert told["facts"]["files"]["/etc/app.conf"]["content"]
+        assert told["value"]["read_only"] is True
+        assert told["value"]["files"]["/etc/app.conf"]["content"]
         assert "the file system is read-only" in refused["error"]
         assert "step" not in refused
         assert files(node) == before

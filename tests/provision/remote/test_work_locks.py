@@ -7,7 +7,9 @@ from picluster.agent.system.stop_locks import StopLockFiles
 from picluster.core.model.services import ServiceOrder
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, StopOwner, name_work_lock
 from picluster.provision.nodes.calls import LockingShell
+from picluster.provision.nodes.requests import call
 from picluster.provision.remote.marks import STOP_HAS_ENDED
+from picluster.provision.remote.node import do_nothing
 from tests.controller.shells import ChildShell
 from tests.provision.remote.stage import Pretended
 
@@ -37,6 +39,6 @@ def test_the_program_on_the_node_does_nothing_after_the_stop_has_ended(tmp_path)
     node = Pretended(tmp_path)
     shell = LockingShell(ChildShell(node, lambda _line, _root: (0, ())), [f"/{name}" for name in NAMES])
     try:
-        assert [answer["error"] for answer in shell.talk({"do": "facts"})] == [STOP_HAS_ENDED]
+        assert [answer["error"] for answer in shell.talk(call(do_nothing).message())] == [STOP_HAS_ENDED]
     finally:
         shell.close()

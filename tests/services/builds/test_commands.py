@@ -35,7 +35,7 @@ def test_update_has_the_next_up_build_on_a_newer_base(home, tmp_path):  # noqa: 
 
 class NewCard:
     def talk(self, _request, _blobs):
-        yield {"kind": "facts", "facts": {"architecture": "arm64"}}
+        yield {"kind": "result", "value": {"architecture": "arm64"}}
 
     def close(self):
         pass

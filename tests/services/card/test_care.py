@@ -9,6 +9,7 @@ from contextlib import suppress
 
 import pytest
 
+from picluster.core.model.serialization import to_plain
 from picluster.core.vitals.card_usage import SENTENCES, describe_card_usage
 from picluster.monitoring.remote.card_usage import find_largest_consumers
 from picluster.provision.remote.card.spare_file import NAME, SPARE_BYTES
@@ -74,7 +75,7 @@ def test_each_cause_is_named_with_its_size_and_command(node):
     put(node, REMOVED_VOLUMES_FILE).write_text('{"gone": {}}')
     for path, (kind, words) in CAUSES.items():
         fill(node, path)
-        node.locate(USAGE).write_text(json.dumps({"users": find_largest_consumers(node, 60.0)}))
+        node.locate(USAGE).write_text(json.dumps({"users": to_plain(find_largest_consumers(node, 60.0))}))
         [user] = read_usage(node.locate(USAGE), node.locate(REQUEST)).users
         assert user.kind == kind
         assert user.bytes == pytest.approx(shutil.disk_usage(node.locate("/")).used, abs=MB)
@@ -94,12 +95,12 @@ def test_holes_links_and_other_file_systems_take_no_space(node):
         put(node, f"{VOLUMES_ROOT}/photos/file", 5 * MB)
         put(node, "/home/usb disk/file", 5 * MB)
         users = find_largest_consumers(node, 60.0)
-    assert [(user["kind"], user["bytes"] // MB) for user in users] == [("other", 20), ("volume", 10)]
+    assert [(user.kind, user.bytes // MB) for user in users] == [("other", 20), ("volume", 10)]
 
 
 def test_what_is_not_reached_in_time_is_blamed_on_nobody(node):
     put(node, "/home/film", 50 * MB)
-    assert [user["kind"] for user in find_largest_consumers(node, 0.0)] == ["uncounted"]
+    assert [user.kind for user in find_largest_consumers(node, 0.0)] == ["uncounted"]
 
 
 def test_old_uploads_give_way_and_nothing_else_does(node):

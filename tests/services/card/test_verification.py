@@ -7,6 +7,7 @@ import pytest
 from picluster.controller.plan.desired_state import SSH_DROP_IN
 from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
+from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.apply import execute_steps
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.steps import DiscardDamage, Remove, Restore, Write, encode_step
@@ -34,7 +35,7 @@ def write(path, content=b"text"):
 
 def verify(node, pause=str):
     verify_files(node.node(), pause)
-    return collect_facts(node.node(), {})["damaged"]
+    return sorted(collect_facts(node.node(), FactsQuery()).damaged)
 
 
 def read_note(node):

@@ -32,8 +32,10 @@ from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, identify_controller, lock_cluster, open_session
 from picluster.provision.facts import Facts
 from picluster.provision.nodes.calls import send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts, apply_steps, label_steps
+from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, apply_steps, label_steps
+from picluster.provision.nodes.requests import call
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.secrets import locate_secrets
 
 
@@ -75,7 +77,9 @@ class AccessRemoval:
     def fetch_names(self, access: AccessList) -> list[str]:
         """Return the names that any Pi has in its list."""
         reached = (self.nodes[name] for name in self.holdings)
-        for name, outcome in send_quietly(self.session.pool, reached, GetFacts(access.question), FACTS_TIMEOUT_S).items():
+        for name, outcome in send_quietly(
+            self.session.pool, reached, call(collect_facts, access.question), FACTS_TIMEOUT_S
+        ).items():
             if outcome.value is None:
                 self.failures[name] = str(outcome.failure)
             elif access.read(outcome.value) is not None:

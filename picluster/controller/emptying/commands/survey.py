@@ -19,8 +19,10 @@ from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts
+from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from picluster.volumes.kept_requests import ListKeptData
 
 LISTING_S = 600.0
@@ -56,7 +58,7 @@ def survey_cluster(session: Session, members: Membership, node: str, *, is_gone:
     holdings = {name: answer for name, answer in answers.items() if answer.inventory}
     devices = tuple(device for group in groups for service in group.services for device in service.devices)
     asked_nodes = [one for one in edition.inventory.nodes if one.name in holdings and devices]
-    facts = send_quietly(session.pool, asked_nodes, GetFacts(FactsQuery(devices=devices)), FACTS_TIMEOUT_S)
+    facts = send_quietly(session.pool, asked_nodes, call(collect_facts, FactsQuery(devices=devices)), FACTS_TIMEOUT_S)
     snapshot = None
     with suppress(ControlError):
         snapshot = Cluster(session.pool, edition.inventory).fetch_snapshot() if holdings else None

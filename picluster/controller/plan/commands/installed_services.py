@@ -19,7 +19,9 @@ from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send, send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts
+from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.install.service_files import read_available_service_files
 
@@ -35,7 +37,7 @@ def fetch_deployed_files(
 
     def ask(names: Collection[str], question: FactsQuery) -> Mapping[str, Facts]:
         nodes = [node for node in inventory.nodes if node.name in names]
-        outcomes = send_quietly(session.pool, nodes, GetFacts(question), FACTS_TIMEOUT_S)
+        outcomes = send_quietly(session.pool, nodes, call(collect_facts, question), FACTS_TIMEOUT_S)
         return {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
     return fetch_installed_files(

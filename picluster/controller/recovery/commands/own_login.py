@@ -45,11 +45,12 @@ from picluster.provision.commands.console import QuietWatcher, choose_watcher
 from picluster.provision.commands.ssh_session import NodeConnector, lock_cluster, open_session
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts
+from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.prompts import Prompts
-from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.provision.nodes.requests import CommandRequest, Reply, call
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.secrets import PRIVATE, SHEET_DUE, Secrets, locate_secrets, make_secrets
 from picluster.provision.ssh.keys import derive_public_key, make_key_pair
 from picluster.provision.ssh.shell import connect
@@ -152,7 +153,7 @@ def _fetch_folder(pool: NodePool, inventory: Inventory, path: Path) -> tuple[dic
         show_message(f"! not asked: {line}")
 
     def ask(names: Collection[str], question: FactsQuery) -> Mapping[str, Facts]:
-        outcomes = send_quietly(pool, (known[name] for name in names), GetFacts(question), FACTS_TIMEOUT_S)
+        outcomes = send_quietly(pool, (known[name] for name in names), call(collect_facts, question), FACTS_TIMEOUT_S)
         if failed := {name: str(outcome.failure) for name, outcome in outcomes.items() if outcome.value is None}:
             raise PiclusterError("\n".join((*describe_failures_by_reason(failed), "Fix that, and run this again")))
         return {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}

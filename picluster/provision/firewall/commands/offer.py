@@ -12,11 +12,20 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.facts import Facts
 from picluster.provision.firewall.port_test import ASK_S, PortFindings, PortTest
-from picluster.provision.firewall.requests import AddUfwRules
 from picluster.provision.firewall.verdict import Blockage
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest
 
 MANUAL = "See picluster docs firewalls"
+
+
+class AddUfwRules(CommandRequest[None]):
+    rights = Rights.ROOT
+    rules: Sequence[str]
+
+    def command(self) -> str:
+        return f"PATH=$PATH:/usr/sbin; {' && '.join(self.rules)}"
 
 
 class FirewallOffer:

@@ -1,4 +1,4 @@
-"""Answers the request `probe`: one node listens, others send a packet to each port, and the first tells what became of them.
+"""Tests ports: one node listens, others send a packet to each port, and the first tells what became of them.
 
 A packet socket sees a packet before the firewall, and a raw socket after it (man 7 packet, man 7 raw). A port is blocked
 only if the first saw the probe and the second did not, so a lost packet or a dead sender blames no firewall. Nothing has to
@@ -15,13 +15,12 @@ import socket
 import struct
 import time
 from array import array
-from collections.abc import Iterator
-from contextlib import ExitStack, suppress
-from typing import Any
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from picluster.provision.remote.protocol import ControllerChannel
 
 ETH_P_IP = 0x0800
 SO_ATTACH_FILTER = 26
@@ -37,26 +36,40 @@ PASSAGE_S = 0.3
 SYN = 0x5002
 """A header of five words, and the flag (RFC 9293, section 3.1)."""
 
-Probe = tuple[int, str, int]
+ProbeKey = tuple[int, str, int]
 """The sender's number, the protocol and the port."""
 _listeners: list[socket.socket] = []
-"""The packet socket and then the raw ones, from `listen` until `collect`."""
+"""The packet socket and then the raw ones, from `listen_for_probes` until `collect_probes`."""
 
 
-def serve(channel: ControllerChannel, _node: Node, request: dict[str, Any]) -> None:
+@frozen_dataclass
+class Probe:
+    address: str
+    protocol: str
+    port: int
+
+
+@frozen_dataclass
+class Arrival:
+    """A probe that has reached a node's network interface."""
+
+    sender: int
+    protocol: str
+    port: int
+    source: str
+    has_passed: bool
+
+
+@contextmanager
+def _explain_errors() -> Iterator[None]:
     try:
-        if request["step"] == "listen":
-            listen(request["token"])
-        elif request["step"] == "send":
-            mark = request["token"] + request["sender"]
-            channel.send("probes", refused=[probe for probe in request["probes"] if not send_probe(mark, **probe)])
-        else:
-            channel.send("probes", arrivals=collect(request["token"], request["expected"]))
+        yield
     except OSError as error:
         raise Failure(f"cannot send or receive test packets: {error}") from error
 
 
-def listen(token: int) -> None:
+@_explain_errors()
+def listen_for_probes(_node: Node, token: int) -> None:
     _close_listeners()
     # Classic BPF (man 7 socket): skip the IP header, load the mark, and keep the packet if it has the token.
     steps = ((0xB1, 0, 0, 0), (0x40, 0, 0, 8), (0x54, 0, 0, TOKEN_MASK), (0x15, 0, 1, token), (6, 0, 0, 128), (6, 0, 0, 0))
@@ -72,17 +85,24 @@ def listen(token: int) -> None:
         listener.setblocking(False)
 
 
-def send_probe(mark: int, address: str, protocol: str, port: int) -> bool:
+@_explain_errors()
+def send_probes(_node: Node, token: int, sender: int, probes: Sequence[Probe]) -> tuple[Probe, ...]:
+    """Return the probes that this node's own firewall has kept in."""
+    return tuple(probe for probe in probes if not _send_probe(token + sender, probe))
+
+
+def _send_probe(mark: int, probe: Probe) -> bool:
     """Return False if this node's own firewall has kept the probe in."""
+    target = (probe.address, probe.port)
     with ExitStack() as sockets:
         try:
             link = sockets.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             packet = struct.pack("!I", mark)
-            if protocol == "tcp":
-                link.connect((address, port))  # sends nothing, and chooses the source address
+            if probe.protocol == "tcp":
+                link.connect(target)  # sends nothing, and chooses the source address
                 reserved = sockets.enter_context(socket.socket())
                 reserved.bind((link.getsockname()[0], 0))
-                packet = _build_syn(reserved.getsockname(), (address, port), mark)
+                packet = _build_syn(reserved.getsockname(), target, mark)
                 link = sockets.enter_context(socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP))
         except OSError as error:
             if isinstance(error, PermissionError):
@@ -90,7 +110,7 @@ def send_probe(mark: int, address: str, protocol: str, port: int) -> bool:
             return True  # there is no route, so the probe does not arrive
         try:
             for _ in range(COPIES):
-                link.sendto(packet, (address, port))
+                link.sendto(packet, target)
         except OSError as error:
             return not isinstance(error, PermissionError)
     return True
@@ -103,12 +123,13 @@ def _build_syn(source: tuple[str, int], target: tuple[str, int], mark: int) -> b
     return header + struct.pack("!HH", checksum, 0)
 
 
-def collect(token: int, expected: int) -> list[dict[str, Any]]:
+@_explain_errors()
+def collect_probes(_node: Node, token: int, expected: int) -> list[Arrival]:
     """Return the probes that have reached this node. It waits only while some are missing, or have not passed."""
     if not _listeners:
         raise Failure("the connection was interrupted during the test")
-    arrived: dict[Probe, str] = {}
-    passed: dict[Probe, str] = {}
+    arrived: dict[ProbeKey, str] = {}
+    passed: dict[ProbeKey, str] = {}
     deadline_s = time.monotonic() + ARRIVAL_S
     while len(arrived) < expected and select.select(_listeners[:1], [], [], max(0, deadline_s - time.monotonic()))[0]:
         arrived.update(_read_probes(_listeners[0], token))
@@ -118,13 +139,10 @@ def collect(token: int, expected: int) -> list[dict[str, Any]]:
             break
         passed.update(probe for listener in ready for probe in _read_probes(listener, token))
     _close_listeners()
-    return [
-        {"sender": probe[0], "protocol": probe[1], "port": probe[2], "source": source, "has_passed": probe in passed}
-        for probe, source in arrived.items()
-    ]
+    return [Arrival(*probe, source, has_passed=probe in passed) for probe, source in arrived.items()]
 
 
-def _read_probes(listener: socket.socket, token: int) -> Iterator[tuple[Probe, str]]:
+def _read_probes(listener: socket.socket, token: int) -> Iterator[tuple[ProbeKey, str]]:
     """Yield each waiting probe with its source address. Other packets may have come before the filter was attached."""
     names = {number: name for name, number in PROTOCOLS.items()}
     with suppress(BlockingIOError):

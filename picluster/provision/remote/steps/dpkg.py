@@ -5,7 +5,6 @@ The kernel names the process that holds a lock (F_GETLK, man 2 fcntl). A lock fi
 
 from __future__ import annotations
 
-import fcntl
 import struct
 
 from picluster.provision.remote.node import Node
@@ -86,6 +85,8 @@ def describe_dpkg_lock_holder(node: Node) -> str:
 def _find_lock_holder(node: Node, path: str) -> int | None:
     """Return the ID of the process that has locked this file, or None if none has. It is 0 or less if the kernel hides the
     process."""
+    import fcntl  # noqa: PLC0415  Windows lacks it
+
     question = struct.pack(FLOCK, fcntl.F_WRLCK, 0, 0, 0, 0)
     try:
         with node.locate(path).open("rb") as file:

@@ -9,7 +9,9 @@ from picluster.inventory.apps import apps_of, builds_of
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send_quietly
-from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, GetFacts
+from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
+from picluster.provision.nodes.requests import call
+from picluster.provision.remote.facts import collect_facts
 from picluster.services.build_source.system.context import read_source
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.system.image_registry import layer_directory
@@ -24,7 +26,7 @@ def describe_lost_images(session: Session, answering: Collection[str]) -> Iterat
     images = open_container_images(session.path, lambda _text: None)
     images.holders = NodeImages(session.pool, inventory, layer_directory())
     nodes = [node for node in inventory.nodes if node.name in answering]
-    outcomes = send_quietly(session.pool, nodes, GetFacts(FactsQuery()), FACTS_TIMEOUT_S).values()
+    outcomes = send_quietly(session.pool, nodes, call(collect_facts, FactsQuery()), FACTS_TIMEOUT_S).values()
     facts = [outcome.value for outcome in outcomes if outcome.value]
     for image, build in builds.items():
         if image not in images.notes or any(images.find_obtainable_image(image, one) for one in facts):

@@ -11,6 +11,7 @@ import time
 from collections.abc import Sequence
 
 from picluster.core.model.containers import container_unit_name
+from picluster.core.model.serialization import to_plain
 from picluster.core.portable.atomic import write_atomically
 from picluster.monitoring.remote.card_usage import find_largest_consumers, is_low_on_space
 from picluster.provision.remote.card.containers import list_containers, remove_container
@@ -37,8 +38,8 @@ def check_card(node: Node, now_s: float) -> None:
             _remove_dead_containers(node)
         fill_spare_file(node)
     finally:
-        users = find_largest_consumers(node, COUNTING_S) if is_low_on_space(node) else []
-        write_atomically(node.locate(USAGE), json.dumps({"users": users}).encode())
+        users = find_largest_consumers(node, COUNTING_S) if is_low_on_space(node) else ()
+        write_atomically(node.locate(USAGE), json.dumps({"users": to_plain(users)}).encode())
 
 
 def _delete_old_uploads(node: Node, now_s: float) -> None:

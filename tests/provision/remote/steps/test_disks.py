@@ -2,7 +2,6 @@
 serial numbers, so a program in the place of lsblk adds one."""
 
 import itertools
-import json
 import os
 import subprocess
 from dataclasses import replace
@@ -12,12 +11,13 @@ import pytest
 
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError
-from picluster.provision.facts import read_facts
+from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.commands import Commands
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.disks import describe_disk_content, explain_format_refusal, format_disk, inspect_disks
+from picluster.provision.remote.steps.disks import describe_disk_content, explain_format_refusal, format_disk
 from picluster.provision.steps import FormatDisk, encode_step
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.file_systems import mounts
@@ -89,7 +89,7 @@ def node(tmp_path, disk):
 
 def look(node):
     """As the controller reads it."""
-    [found] = read_facts({"disks": json.loads(json.dumps(inspect_disks(node, [SERIAL])))}).disks
+    [found] = collect_facts(node, FactsQuery(disks=(SERIAL,))).disks
     return found
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.steps.apt import remove_packages, repair_dpkg
@@ -37,7 +38,7 @@ def test_a_step_fails_with_its_query(node, case):
 
 def test_a_node_whose_dpkg_fails_can_still_be_examined(node):
     node.play("dpkg-query", FAILING)
-    assert collect_facts(node.node(), {})["architecture"] == ""
+    assert collect_facts(node.node(), FactsQuery()).architecture == ""
 
 
 def test_a_folder_is_measured_although_a_file_vanishes_meanwhile(node):

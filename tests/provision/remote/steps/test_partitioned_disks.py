@@ -1,6 +1,5 @@
 """Disks with partitions, as nearly every used one is: the real lsblk on loop devices."""
 
-import json
 import os
 import struct
 import subprocess
@@ -8,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from picluster.provision.facts import read_facts
+from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.commands import Commands
+from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.disks import format_disk, inspect_disks
+from picluster.provision.remote.steps.disks import format_disk
 from picluster.provision.steps import FormatDisk, encode_step
 from tests.loops import loop_device, write_lsblk
 
@@ -39,7 +39,7 @@ def node(tmp_path, disk):
 
 
 def look(node):
-    [found] = read_facts({"disks": json.loads(json.dumps(inspect_disks(node, [SERIAL])))}).disks
+    [found] = collect_facts(node, FactsQuery(disks=(SERIAL,))).disks
     return found
 
 

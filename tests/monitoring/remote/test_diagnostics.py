@@ -12,9 +12,12 @@ from contextlib import closing, contextmanager
 
 import pytest
 
+from picluster.core.model.serialization import to_plain
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
-from picluster.monitoring.remote.diagnostics import collect_evidence
+from picluster.monitoring.doctor.signs import ProbeTargets
+from picluster.monitoring.remote.diagnostics import collect_signs
+from picluster.provision.facts import Facts, FactsQuery, InterfaceFact
 from picluster.provision.remote.arp import probe_by_arp
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.node import Node
@@ -24,6 +27,11 @@ from tests.provision.remote.stage import Pretended
 from tests.support.isolation import isolated, unprivileged
 
 NOBODYS = "10.77.0.99"
+
+
+@pytest.fixture
+def node(tmp_path):
+    return Pretended(tmp_path)
 
 
 @contextmanager
@@ -51,11 +59,12 @@ def dhcp_server(board: NetworkNamespace, first: str, last: str) -> Iterator[None
         server.close()
 
 
+def find_signs(node, **targets):
+    return collect_signs(node, collect_facts(node, FactsQuery()), ProbeTargets(**targets))
+
+
 def signs(node: Pretended, *floating: str) -> dict[str, object]:
-    told: dict[str, object] = json.loads(
-        json.dumps(collect_evidence(node.node(), collect_facts(node.node(), {}), (), floating))
-    )
-    return told
+    return to_plain(find_signs(node.node(), floating=floating))
 
 
 @isolated
@@ -78,10 +87,7 @@ def test_a_node_asks_about_its_own_address_too_and_only_where_it_belongs() -> No
         node = Node()
 
         def heard() -> list[dict[str, object]]:
-            told: list[dict[str, object]] = collect_evidence(node, collect_facts(node, {}), (OWN, "192.168.1.1"), ())[
-                "answers"
-            ]
-            return told
+            return to_plain(find_signs(node, addresses=(OWN, "192.168.1.1")).answers)
 
         wanted = {"interface": "eth0", "asked": [OWN], "heard": [{"address": OWN, "mac": BOARD}]}
         until(lambda: wanted in heard(), heard)
@@ -95,8 +101,8 @@ def test_a_dhcp_server_is_asked_whether_it_would_give_an_address_away() -> None:
     with switch_with_boards() as boards, dhcp_server(boards[BOX], "10.77.0.50", "10.77.0.99"), Links(boards[PI]) as pi:
 
         def offered(address: str) -> tuple[object, ...]:
-            [told] = collect_evidence(Node(), collect_facts(Node(), {}), (), (), (address,))["wishes"]
-            return tuple(zip(told["wished"], told["offered"], strict=True))
+            [told] = find_signs(Node(), ranged=(address,)).wishes
+            return tuple(zip(told.wished, told.offered, strict=True))
 
         until(lambda: offered("10.77.0.60") == (("10.77.0.60", "10.77.0.60"),), "the server is there, and gives it away")
         until(lambda: offered("10.77.0.200") == (("10.77.0.200", "10.77.0.50"),), "another one is offered")
@@ -105,10 +111,8 @@ def test_a_dhcp_server_is_asked_whether_it_would_give_an_address_away() -> None:
         until(lambda: offered("10.77.0.60") == sides, "the address is taken")
 
         def offered_at_once() -> list[object]:
-            several = collect_evidence(
-                Node(), collect_facts(Node(), {}), (), (), ("10.77.0.60", "10.77.0.61", "10.77.0.200")
-            )["wishes"]
-            return [one["offered"] for one in several]
+            several = find_signs(Node(), ranged=("10.77.0.60", "10.77.0.61", "10.77.0.200")).wishes
+            return [list(one.offered) for one in several]
 
         until(
             lambda: offered_at_once() == [["10.77.0.59", "10.77.0.61"], ["10.77.0.61"], ["10.77.0.50"]],
@@ -118,8 +122,8 @@ def test_a_dhcp_server_is_asked_whether_it_would_give_an_address_away() -> None:
 
 def test_without_privileges_it_says_that_it_may_not_ask() -> None:
     def say() -> str:
-        facts = {"interfaces": [{"name": "lo", "addresses": ["127.0.0.1/8"], "wireless": False, "up": True}]}
-        return str(collect_evidence(Node(), facts, ("127.0.0.1",), ())["answers"])
+        facts = Facts(interfaces=(InterfaceFact("lo", "", ("127.0.0.1/8",), wireless=False, up=True),))
+        return str(collect_signs(Node(), facts, ProbeTargets(("127.0.0.1",))).answers)
 
     assert unprivileged(say) == "None"
 
@@ -146,8 +150,8 @@ def test_databases_are_found_by_what_they_are_and_not_by_their_names(node: Prete
     for name in ("shared/photos/catalogue", "elsewhere"):
         with closing(sqlite3.connect(node.at(f"/srv/{name}"))) as database, database:
             database.execute("CREATE TABLE photo (name)")
-    told = collect_evidence(node.node(), collect_facts(node.node(), {}), (), (), shared=("/srv/shared", "/srv/missing"))
-    assert told["databases"] == ["photos/catalogue"]
+    told = find_signs(node.node(), shared=("/srv/shared", "/srv/missing"))
+    assert told.databases == ("photos/catalogue",)
 
 
 @pytest.mark.parametrize(
