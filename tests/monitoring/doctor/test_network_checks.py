@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from picluster.monitoring.doctor.signs import ArpProbe, ArpReply
 
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.vitals import Rating
 from picluster.monitoring.doctor.evidence import ExaminedNode
 from picluster.monitoring.doctor.findings import Finding
+from picluster.monitoring.doctor.signs import ArpProbe, ArpReply
 from picluster.provision.facts import UnitFact
 from tests.monitoring.doctor.faults import BAD, NETWORK, deaf, findings, heard, signs, snapshot
 from tests.monitoring.doctor.scene import FLOATING, HEALTHY, STRANGER, address, mac, spoiled
