@@ -85,6 +85,8 @@ class Version:
     """The digests of the versions that this card had before, the latest first. None if the stamp does not tell."""
     ports: tuple[VersionPorts, ...] = ()
     """They are no part of the digest, and a stamp may lack them."""
+    is_removal: bool = False
+    """Whether it has only taken the access of a user or a device away."""
 
     @property
     def images(self) -> tuple[str, ...]:
@@ -134,6 +136,8 @@ class Version:
         fields["earlier"] = [part.to_stored() for part in self.earlier]
         if not self.ports:
             del fields["ports"]
+        if not self.is_removal:
+            del fields["is_removal"]
         return fields
 
     @classmethod

@@ -6,11 +6,10 @@ no newer version of the service.
 
 from __future__ import annotations
 
-from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.conditions.reasons import AFTER_REMOVAL, Code, Reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
-from picluster.core.version_numbers import AFTER_REMOVAL
 from picluster.sites.settings import ACCESS_RULES_CONFIRMED, DROP_IN, REVERSE_PROXY
 from picluster.sites.vpn.service import DEVICES_CONFIRMED, LIMIT_DROP_IN, find_vpn_service
 

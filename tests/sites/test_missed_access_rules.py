@@ -8,7 +8,6 @@ from picluster.agent.observation.snapshot_builder import _build_service_node_vie
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.messages import ServiceReport
 from picluster.core.model.snapshot import QuorumView
-from picluster.core.version_numbers import choose_version_number
 from picluster.sites.missed_access_rules import (
     AWAY_S,
     PATIENCE_S,
@@ -65,7 +64,7 @@ def test_a_proxy_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, go
 def test_a_proxy_that_was_never_away_stops_only_for_a_missed_removal(is_removal):
     for now_s in range(1_800_000_000, 1_800_000_200):
         own = ServiceReport(REVERSE_PROXY, RUNNING, version=now_s - 1, digest="old")
-        newest = replace(own, version=choose_version_number(now_s, is_removal=is_removal), digest="new")
+        newest = replace(own, version=now_s, digest="new", is_removal=is_removal)
         reasons = _build_service_node_view("pi1", own, newest, None).reasons
         watch = AccessRuleWatch("pi1")
         assert watch.decide(1, reverse_proxies((RUNNING, *reasons)), is_confirmed=True), "the removal is under way"

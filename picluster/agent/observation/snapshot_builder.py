@@ -18,7 +18,7 @@ from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.conditions.judgements import Effect, judge_reasons
-from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.conditions.reasons import AFTER_REMOVAL, Code, Reason
 from picluster.core.conditions.sites import mark_down_sites
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.local_names import LocalNames, mark_taken_names
@@ -47,7 +47,6 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.maintenance import describe_maintenance
-from picluster.core.version_numbers import AFTER_REMOVAL, is_removal_number
 from picluster.failover.ranking import rank_candidates
 from picluster.inventory.app_parts import AppUrls, find_side_parts
 
@@ -345,7 +344,8 @@ class _SnapshotBuilder:
         """Return the view of a service: its state on each live node, its orders, data, URL and rehearsals."""
         reports_by_node = self._reports_by_service[service.name]
         comparable_reports = {name: report for name, report in reports_by_node.items() if self._could_run(name, service)}
-        newest = max(comparable_reports.values(), key=lambda report: report.version, default=None)
+        # Nodes with 0.10.0 report a removal like any other version.
+        newest = max(comparable_reports.values(), key=lambda report: (report.version, report.is_removal), default=None)
         data_reports = self._data_by_service[service.name]
         reports = [
             _build_service_node_view(name, report, newest if name in comparable_reports else None, data_reports.get(name))
@@ -549,7 +549,7 @@ def _build_service_node_view(
     A node cannot know by itself that it has missed an update while it was off.
     """
     if newest is not None and 0 < report.version < newest.version and report.digest != newest.digest:
-        values = (AFTER_REMOVAL,) if is_removal_number(newest.version) else ()
+        values = (AFTER_REMOVAL,) if newest.is_removal else ()
         report = report.with_state(report.state, Reason(Code.OUTDATED, values), *report.reasons)
     usage = data if report.state not in (ServiceState.STOPPED, ServiceState.MISSING) else None
     return ServiceNodeView(

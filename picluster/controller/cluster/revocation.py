@@ -12,7 +12,6 @@ from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
-from picluster.core.version_numbers import choose_version_number
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
 from picluster.provision.restarts import MISSING_UNIT
@@ -71,11 +70,14 @@ def plan_revocation(access: AccessList, name: str, facts: Mapping[str, Facts], n
     }
     newest = max(before.values(), key=lambda version: version.number, default=Version())
     current = {after[node].digest for node in facts if before[node].digest == newest.digest}
-    next_number = choose_version_number(max(int(now_s), newest.number + 1), is_removal=True)
-    number = newest.number if current == {newest.digest} else next_number
+    is_new = current != {newest.digest}
+    number = max(int(now_s), newest.number + 1) if is_new else newest.number
+    is_removal = is_new or newest.is_removal
     changes = {}
     for node, one in facts.items():
-        version = replace(after[node], number=number) if after[node].digest in current else after[node]
+        version = (
+            replace(after[node], number=number, is_removal=is_removal) if after[node].digest in current else after[node]
+        )
         changes[node] = Change(
             PART, access.service.name, f"admits {name}", _list_steps(access, one, contents[node], version)
         )

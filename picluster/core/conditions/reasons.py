@@ -195,6 +195,8 @@ SENTENCES = {
     Code.REHEARSAL_FAILED: "it has failed its rehearsal",
 }
 """The sentence for each code, which no program reads. A reason with any other code carries its text as its value."""
+AFTER_REMOVAL = "removal"
+"""The value of the reason `OUTDATED` if the newest version has only taken a user's access away."""
 ADDRESS_SEPARATOR = ", "
 """Joins the names in the first value of `CANNOT_HOLD`."""
 NEW_VOLUME = "new"

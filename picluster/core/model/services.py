@@ -308,6 +308,8 @@ class ServiceReport(ReportWithNote):
     restarts: int = 0
     """How often it was started again after it had ended by itself."""
     last_exit: Exit | None = None
+    is_removal: bool = False
+    """Whether that version has only taken somebody's access away. A reverse proxy that has missed it has to stop."""
 
     def with_state(self, state: ServiceState, *reasons: Reason | None) -> ServiceReport:
         """Return a copy of the report with this state and these reasons in place of the old ones."""

@@ -21,7 +21,6 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import RunMode
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.core.version_numbers import choose_version_number
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.inventory.apps import services_named
 from picluster.inventory.groups import ServiceGroup, group_of
@@ -112,7 +111,7 @@ def run(options: RollbackOptions) -> int:
         if rollback.must_move:
             _move_address(rollout.cluster, str(group.services[0].address), active_nodes[0], node)
         ending = UpdateOutcome(last_update.changed, new_update_id(), title=whole_group.services[0].app)
-        number = choose_version_number(max(int(time.time()), *(update.number + 1 for update in updates.values())))
+        number = max(int(time.time()), *(update.number + 1 for update in updates.values()))
         rollout.send_each(updates, StageRollback(group.name, ending.id, number, with_data=not keeps_data))
         rollout.try_and_conclude(group, list(updates), ending, rehearses=False, follows=rollback.with_data)
         if not ending.failure:

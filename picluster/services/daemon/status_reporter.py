@@ -132,7 +132,7 @@ class StatusReporter:
     def _add_history(self, now_ns: int, report: ServiceReport) -> ServiceReport:
         """Return the report with the service's installed version, and that version's restarts and last exit. If the version
         has changed while the service is reported as failed, its failures are forgotten, and it may start again."""
-        number, digest, ports = self._world.version(name := report.service)
+        number, digest, ports, is_removal = self._world.version(name := report.service)
         exits = self._monitor.exits[name]
         if digest and self._digests.get(name, "") not in ("", digest):
             exits.forget()
@@ -141,7 +141,8 @@ class StatusReporter:
             self._lifecycle.unblock(name)
         self._digests[name] = digest
         last_exit = exits.report(now_ns, self._world.memory_kills_ns.get(name, 0))
-        return replace(report, version=number, digest=digest, ports=ports, restarts=exits.restarts, last_exit=last_exit)
+        report = replace(report, version=number, digest=digest, ports=ports, is_removal=is_removal)
+        return replace(report, restarts=exits.restarts, last_exit=last_exit)
 
     def _add_reasons(self, report: ServiceReport) -> ServiceReport:
         """Return the report with the reasons for its state, and with warnings such as that its data has only one copy.

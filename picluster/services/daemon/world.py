@@ -113,8 +113,8 @@ class ExecutorDependencies:
     """Whether a service's unit refuses to start here until `recover` has finished."""
     is_card_full: Callable[[], bool] = lambda: False
     is_run_full: Callable[[], bool] = lambda: False
-    version: Callable[[str], tuple[int, str, tuple[int, ...] | None]] = lambda _service: (0, "", None)
-    """The number, the digest and the ports of a service's installed version."""
+    version: Callable[[str], tuple[int, str, tuple[int, ...] | None, bool]] = lambda _service: (0, "", None, False)
+    """The number, the digest and the ports of a service's installed version, and whether it is a removal."""
     file_system: Callable[[str], str] = lambda _share: "unknown"
     """Returns the type of the file system that is mounted at a share, or an empty string if none is."""
     shares_in_check: Callable[[str], tuple[str, ...]] = lambda _service: ()

@@ -9,13 +9,13 @@ from pathlib import Path
 from picluster.provision.versions import STAMPS, Version, stamp_name
 
 KEY = Path("/etc/picluster/cluster.key")
-ReportedVersion = tuple[int, str, tuple[int, ...] | None]
-"""The `version`, `digest` and `ports` of a `ServiceReport`."""
-UNKNOWN_VERSION: ReportedVersion = (0, "", None)
+ReportedVersion = tuple[int, str, tuple[int, ...] | None, bool]
+"""The `version`, `digest`, `ports` and `is_removal` of a `ServiceReport`."""
+UNKNOWN_VERSION: ReportedVersion = (0, "", None, False)
 
 
 def read_reported_version(service: str, stamps: str = STAMPS, key: Path = KEY) -> ReportedVersion:
-    """Return the number, a keyed digest and the ports of the service's installed version.
+    """Return what the node reports of the service's installed version.
 
     The digest uses the cluster's key, since it covers secrets, and heartbeats are not encrypted. The files are only read
     when they have changed. `stamps` is the directory of the stamp files, and `key` the file of that key.
@@ -41,4 +41,4 @@ def _read_version(service: str, stamp: Path, key: Path, *_changed_ns: int) -> Re
     """`_changed_ns` only invalidates the cache."""
     version = Version.from_stamp_text(stamp.read_text(encoding="utf-8"))
     digest = blake2s(key.read_bytes() + version.digest.encode(), digest_size=4).hexdigest()
-    return version.number, digest, version.ports_of(service)
+    return version.number, digest, version.ports_of(service), version.is_removal

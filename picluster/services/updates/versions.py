@@ -14,7 +14,6 @@ from picluster.core.model.containers import MOUNTS, is_within, mounted_file_path
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import Service
 from picluster.core.private_values import format_values
-from picluster.core.version_numbers import choose_version_number
 from picluster.inventory.groups import ServiceGroup
 from picluster.inventory.stored import read_installed
 from picluster.provision.facts import Facts, FactsQuery
@@ -154,7 +153,7 @@ class GroupVersion:
         # A node that cannot get an image has another digest than the others, and must not count as ahead of them.
         has_all_images = all(self.contents[service.name].image for service in self.group.services if service.container)
         stamp = Version(
-            number=choose_version_number(max(int(self.context.now_s) if has_all_images else 0, recorded.number + 1)),
+            number=max(int(self.context.now_s) if has_all_images else 0, recorded.number + 1),
             digest=compute_part_digest(tuple(part.to_stored() for part in parts)),
             services=tuple(service.name for service in self.group.services),
             volumes=tuple(volume.name for volume in self.group.volumes if volume.is_copied),

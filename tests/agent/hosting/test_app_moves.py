@@ -43,7 +43,10 @@ class Pi:
         processes = SimpleNamespace(pids=lambda part: frozenset({7} if part in self.began else ()), kill=pytest.fail)
         permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None)
         world = ExecutorDependencies(lambda: home.now_s * S, self, self, processes, permits, exists, 1_024, pytest.fail, str)
-        notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest, None)}
+        notes = {
+            "own_note": lambda note: self.notes.get(note, ""),
+            "version": lambda _: (self.version, self.digest, None, False),
+        }
         self.memory_kills_ns = {}
         world = replace(world, memory_kills_ns=self.memory_kills_ns, wall_s=lambda: float(home.now_s))
         details = {"Result": "exit-code", "ExecMainStatus": str(REFUSED)}

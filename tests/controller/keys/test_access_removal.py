@@ -21,7 +21,6 @@ from picluster.controller.edits.verdict import _refuse_outdated_copy
 from picluster.controller.plan.commands.local_copy import LocalFolder, record_restored_folder
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.recovery.commands import node_actions
-from picluster.core.version_numbers import is_removal_number
 from picluster.errors import AccessError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import read_installed
@@ -193,10 +192,11 @@ def test_a_pi_that_was_off_has_an_older_version_until_the_removal_is_repeated(cl
     versions = cluster.read_versions(command)
     assert versions["pi3"].number < versions["pi1"].number
     assert versions["pi3"].digest != versions["pi1"].digest
-    assert [is_removal_number(one.number) for one in versions.values()] == [True, True, False]
+    assert [one.is_removal for one in versions.values()] == [True, True, False]
     cluster.off = set()
     assert cluster.run(command)[0] == 0
     assert cluster.list_admitting(command) == []
+    assert all(one.is_removal for one in cluster.read_versions(command).values())
     assert {(one.number, one.digest) for one in cluster.read_versions(command).values()} == {
         (versions["pi1"].number, versions["pi1"].digest)
     }

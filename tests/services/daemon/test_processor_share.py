@@ -81,7 +81,7 @@ class Takeover(Board):
         counted = {
             "own_note": self._count("notes", lambda _name: ""),
             "volume_note": self._count("notes", lambda _name: ""),
-            "version": self._count("versions", lambda _name: (self.version, str(self.version), None)),
+            "version": self._count("versions", lambda _name: (self.version, str(self.version), None, False)),
             "leases": self._count("passes", dict),
         }
         self.executor = Executor(replace(self.world, queue=lambda: StartQueue(2), **counted))
