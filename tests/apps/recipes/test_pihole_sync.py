@@ -1,14 +1,21 @@
 """The program that gives all Pi-holes the newest settings: three of it on real sockets, each with a stand-in for Pi-hole."""
 
+import subprocess
+import sys
 import threading
+import time
+import tomllib
 from contextlib import ExitStack
 from functools import partial
 
 import pytest
 
 from picluster.service_recipes import pihole_sync
-from picluster.service_recipes.pihole_sync import EVERY_S, Pihole, RefusedError, Server, Sync, ask_holder, holds
+from picluster.service_recipes.pihole_api import Pihole, RefusedError
+from picluster.service_recipes.pihole_peers import Server, ask_holder, holds
+from picluster.service_recipes.pihole_sync import EVERY_S, Sync
 from tests.apps.recipes.ftl import PASSWORD, Ftl, tables_in
+from tests.apps.recipes.test_renewal import PIHOLE, home_in
 
 pytestmark = pytest.mark.slow
 
@@ -253,3 +260,21 @@ def test_a_refused_login_is_reported_without_the_password(house):
 def test_only_an_own_address_counts_as_held():
     """The kernel sends to 127.0.0.2 from 127.0.0.1, as to an address of another Pi."""
     assert (holds("127.0.0.1"), holds("127.0.0.2")) == (True, False)
+
+
+def test_the_program_runs_with_only_the_files_that_the_recipe_installs(house, tmp_path):
+    home, root = home_in(tmp_path / "home", "pihole", *PIHOLE), tmp_path / "root"
+    for path, source in tomllib.loads(home.read_text())["services"]["pihole-sync"]["files"].items():
+        installed = root / path.lstrip("/")
+        installed.parent.mkdir(parents=True, exist_ok=True)
+        installed.write_bytes((home.parent / source).read_bytes())
+    (root / "key").write_bytes(KEY)
+    (root / "password").write_text(PASSWORD)
+    folders = {f"{kind}_DIRECTORY": str(root) for kind in ("CREDENTIALS", "RUNTIME", "STATE")}
+    words = (root / "usr/local/lib/pihole-sync", "127.0.0.1", str(house.pis[0].ftl.server_port), "0")
+    with subprocess.Popen([sys.executable, "-IS", *words], env=folders) as program:
+        deadline_s = time.monotonic() + 60
+        while not (root / "versions.json").exists() and program.poll() is None and time.monotonic() < deadline_s:
+            time.sleep(0.05)
+        program.kill()
+    assert (root / "versions.json").exists()
