@@ -116,7 +116,7 @@ def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, s
         known = find_known_image(container.image)
         databases = [one for one in mounts if known.role is ImageRole.DATABASE and DATABASE_FOLDER.fullmatch(one.target)]
         keys: list[tuple[object, ...]] = [(known.section, mount.source) for mount in databases]
-        for key in keys or [(container.image, container.entrypoint, container.command, *mounts)] * bool(mounts):
+        for key in keys or ([(container.image, container.entrypoint, container.command, *mounts)] if mounts else []):
             if (first := first_services.setdefault(key, service)).app != service.app:
                 weight = Weight.DOES_NOT_WORK if databases else Weight.DOUBTFUL
                 problem = f"{service.name} and {first.name} would run the same program on the same files"

@@ -148,7 +148,9 @@ def _compare_failures(before: Inventory, off: set[str], after: Inventory, off_af
 
 
 def _describe_survival(count: int) -> str:
-    return f"survives only {spell_count(count)} failed Pi{'s' * (count > 1)}" if count else "cannot survive a failed Pi"
+    return (
+        f"survives only {spell_count(count)} failed Pi{'s' if count > 1 else ''}" if count else "cannot survive a failed Pi"
+    )
 
 
 # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────────────

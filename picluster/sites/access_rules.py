@@ -125,7 +125,6 @@ def _list_spelling_tests(path: str) -> Iterator[str]:
 
 
 def _format_host_condition(name: str) -> str:
-    """Return the HAProxy condition that a request is for this host name."""
     return f"{{ var(txn.site) -m str {name} }}"
 
 

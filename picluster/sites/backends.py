@@ -33,7 +33,6 @@ def host_name(node: str) -> str:
 
 
 def list_candidates_with_data(inventory: Inventory, service: Service) -> tuple[Node, ...]:
-    """Return the nodes on which the service may run and has its data."""
     return tuple(node for node in inventory.candidates(service) if not service.describe_missing_data(node.name))
 
 

@@ -62,7 +62,9 @@ def describe_rivals(rivals: Iterable[ListenerFact]) -> str:
     for rival in sorted(rivals, key=lambda rival: int(rival.port)):
         name = f"Docker's container {rival.container}" if rival.container else rival.unit or rival.program
         ports.setdefault(name, {})[rival.port] = None
-    return ", and ".join(f"{name} has port{'s' * (len(ports[name]) > 1)} {' and '.join(ports[name])}" for name in ports)
+    return ", and ".join(
+        f"{name} has port{'s' if len(ports[name]) > 1 else ''} {' and '.join(ports[name])}" for name in ports
+    )
 
 
 def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:

@@ -71,7 +71,9 @@ def run(options: AddOptions) -> int:
             entries = [{"name": recipe.key, "title": recipe.title, "untested": bool(recipe.untested)} for recipe in recipes]
             print(json.dumps(entries, indent=2))
             return 0
-        show_lines(*format_table((recipe.key, recipe.title + " (untested)" * bool(recipe.untested)) for recipe in recipes))
+        show_lines(
+            *format_table((recipe.key, recipe.title + (" (untested)" if recipe.untested else "")) for recipe in recipes)
+        )
         return 0
     path = find_inventory(options.inventory)
     name = options.name or ""

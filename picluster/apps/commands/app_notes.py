@@ -67,7 +67,6 @@ class GroupedNotes:
             yield from ("", f"For {', '.join(apps)}:", *self._describe_group(list(apps)))
 
     def _add_note(self, app: str, heading: str, text: str) -> _Note:
-        """Record that the note with this heading and text applies to the app, and return that note."""
         note = self._notes.setdefault((heading, text), _Note(heading, text))
         if app not in note.apps:
             note.apps.append(app)

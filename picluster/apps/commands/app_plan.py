@@ -168,7 +168,7 @@ def _build_conversion_target(
 def _build_link_keys(imported: ConvertedProject, facts: AppFacts) -> dict[str, object]:
     """An app on the host network keeps its `localhost`. For a machine with an address, `old_address` says that."""
     calls_localhost = not facts.machine_address and any(service.host_network for service in imported.services)
-    return {"url": facts.url, "calls": ["localhost"] * calls_localhost}
+    return {"url": facts.url, "calls": ["localhost"] if calls_localhost else []}
 
 
 def _build_volume_keys(keep: str, preset_size: str, data_bytes: int, imported: ConvertedProject) -> dict[str, str]:
@@ -233,7 +233,6 @@ def _refuse_existing_app(inventory: Inventory, name: str, project: ComposeProjec
 
 
 def _make_relative_compose_path(project: ComposeProject, inventory: Path) -> str:
-    """Return the path of the Compose file, relative to the inventory's folder."""
     return Path(format_relative_path(project.folder, inventory.resolve().parent), project.path.name).as_posix()
 
 

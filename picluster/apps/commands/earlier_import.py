@@ -27,7 +27,6 @@ def find_replaced_services(inventory: Inventory, project: ComposeProject, name: 
 
 
 def remove_services(text: str, services: Iterable[Service]) -> str:
-    """Return the text of an inventory without the sections of these services."""
     editor = TomlEditor(text)
     for service in services:
         editor.remove_path(("services", service.name))

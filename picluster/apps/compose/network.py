@@ -159,7 +159,7 @@ def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str],
         legacy_name = network.read_section("external").read_text("name") if network.is_section("external") else ""
         docker_names[key] = network.read_text("name") or legacy_name or (key if is_external else f"{stack.project}_{key}")
         stack.networks.add(docker_names[key])
-        external_networks.update([key] * is_external)
+        external_networks.update([key] if is_external else [])
         if is_external and not stack.target.neighbours and not stack.target.is_app:
             fix = "Give both the same floating address, or use the other app's address and port instead"
             stack.notes.add_unsupported(network.path, "container names from other Compose files do not resolve", fix)

@@ -246,7 +246,6 @@ class ComposeProject:
         )
 
     def make_path_relative_to_inventory(self, inventory: str, path: str) -> str:
-        """Return a path of the Compose file relative to the inventory's folder."""
         place = Path(os.path.normpath(ProjectFolder(self.folder).resolve_path(path)))
         return Path(format_relative_path(place, Path(inventory).resolve().parent)).as_posix()
 

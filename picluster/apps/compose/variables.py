@@ -159,7 +159,9 @@ def set_variables(text: str, values: Mapping[str, str]) -> str:
         statement = assignment[0]
         if assignment["name"] in values:
             new_variables.pop(assignment["name"], None)
-            statement = _format_assignment(assignment["name"], values[assignment["name"]]) + "\n" * statement.endswith("\n")
+            statement = _format_assignment(assignment["name"], values[assignment["name"]]) + (
+                "\n" if statement.endswith("\n") else ""
+            )
             text = text[:position] + statement + text[assignment.end() :]
         position += len(statement)
     if text and not text.endswith("\n"):

@@ -60,7 +60,6 @@ WEB_PORTS = ("80", "443")
 
 
 def is_loopback(port: Port) -> bool:
-    """Return whether the port is published only at a loopback address."""
     return port.at.startswith("127.") or port.at == "::1"
 
 

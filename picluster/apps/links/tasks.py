@@ -121,7 +121,7 @@ def _group_by_app(passed: Sequence[PassedPorts]) -> Mapping[tuple[str, str], Col
 
 
 def name_ports(numbers: Collection[str]) -> str:
-    return f"port{'s' * (len(numbers) > 1)} {join_with_and(numbers)}"
+    return f"port{'s' if len(numbers) > 1 else ''} {join_with_and(numbers)}"
 
 
 def describe_tasks_after_export(
@@ -139,7 +139,9 @@ def describe_tasks_after_export(
     yield f"! If you have entered these addresses in devices or in your router, replace them with {machine_address}:"
     for address, names in apps_by_address.items():
         places = [
-            f"{file.path}{' on the Docker machine' * (file.app in apps)}" for file in files if address in file.addresses
+            f"{file.path}{' on the Docker machine' if file.app in apps else ''}"
+            for file in files
+            if address in file.addresses
         ]
         yield f"    {address} of {join_with_and(names)}{f', which is also in {join_with_and(places)}' if places else ''}"
 

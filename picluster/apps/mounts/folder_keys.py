@@ -37,7 +37,6 @@ class AppFolders:
 
     @property
     def volume_folders(self) -> tuple[DataFolder, ...]:
-        """The app's folders that are stored in a volume."""
         return tuple(place for place in self.places.values() if place.volume)
 
     @property

@@ -218,7 +218,7 @@ class OldFolders:
         callers = [name for name, container in containers if container.host_network]
         callees = [name for name, container in containers if any(port.at.startswith("127.") for port in container.ports)]
         is_needed = any(caller != callee for caller in callers for callee in callees)
-        return form_groups(self._ports, [*self._folder_ties, (*callers, *callees) * is_needed])
+        return form_groups(self._ports, [*self._folder_ties, (*callers, *callees) if is_needed else ()])
 
     @cached_property
     def _ports(self) -> dict[str, set[str]]:

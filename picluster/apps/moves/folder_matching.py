@@ -51,7 +51,6 @@ class _MatchedMount:
 
     @property
     def path_on_node(self) -> str:
-        """The absolute path of the mounted folder on a node."""
         return posixpath.normpath(f"{self.volume.path}/{self.pair.folder}")
 
 

@@ -125,7 +125,6 @@ def find_leftover_lines(
 
 
 def comment_out(file: HostFile, leftovers: Iterable[LeftoverLine]) -> str:
-    """Return the text of a crontab with these lines commented out."""
     lines = file.text.split("\n")
     for leftover in (leftover for leftover in leftovers if leftover.line.file == file):
         text = lines[leftover.line.number - 1]
@@ -180,7 +179,7 @@ def _read_call(commands: Sequence[ShellCommand], apps: Mapping[str, OldProject],
     if position is None or command.wrapped_program in (*TALKING_PROGRAMS, *COPYING_PROGRAMS):
         is_remote = command.wrapped_program == "ssh"
         paths = {} if is_remote else dict(_list_old_paths(command, apps))
-        quote = " ".join([command.texts[0], *"…" * bool(command.texts[1:]), *paths.values()][: 3 if paths else 2])
+        quote = " ".join([command.texts[0], *("…" if command.texts[1:] else ""), *paths.values()][: 3 if paths else 2])
         return _Call(
             quote + redirections, Harm.USES_OLD_FILES if paths else None, paths.keys(), is_remote and position is not None
         )
@@ -199,7 +198,9 @@ def _read_docker_call(command: ShellCommand, position: int, projects: Sequence[O
         operands = operands[:1] if verb == "exec" or is_compose else options.get("--name", [])
         names = {name for project in projects for one in project.containers for name in (one.name, one.part)}
         verb = verb if verb.isalpha() else ""
-        quote = " ".join(["docker", *["compose"] * is_compose, verb, *(name for name in operands if name in names), "…"])
+        quote = " ".join(
+            ["docker", *(["compose"] if is_compose else []), verb, *(name for name in operands if name in names), "…"]
+        )
     if is_compose:
         containers = _find_compose_containers(command, options, operands, projects)
     elif verb == "prune" or UNKNOWN in operands or (command.program == "xargs" and not operands):
@@ -210,7 +211,7 @@ def _read_docker_call(command: ShellCommand, position: int, projects: Sequence[O
     names_machine = "--host" in options
     may_be_remote = command.may_be_remote or names_machine or count_wrapping_words(command.words) != position
     if names_machine:  # its address may have a password
-        quote = " ".join(["docker …", *["compose"] * is_compose, verb if verb.isalpha() else ""])
+        quote = " ".join(["docker …", *(["compose"] if is_compose else []), verb if verb.isalpha() else ""])
     return _Call(quote, harm, None if containers is None else [container.id for container in containers], may_be_remote)
 
 

@@ -154,7 +154,9 @@ def _parse_iptables(text: str) -> Iterator[tuple[str, _Table]]:
     for name, body in re.findall(r"^\*(\w+)\n(.*?)^COMMIT", text, re.MULTILINE | re.DOTALL):
         table: _Table = {}
         for chain, policy in re.findall(r"^:(\S+) (\S+)", body, re.MULTILINE):
-            table[chain] = _Chain(chain, "" if policy == "-" else chain.lower(), f"-P {chain} DROP" * (policy == "DROP"))
+            table[chain] = _Chain(
+                chain, "" if policy == "-" else chain.lower(), f"-P {chain} DROP" if policy == "DROP" else ""
+            )
         for rule in re.finditer(r"^-A (\S+) (.*?)-[jg] (\S+).*", body, re.MULTILINE):
             chain, matches, action = rule.groups()
             if chain in table and (action in DOCKER_ACCEPTS or not IPTABLES_OTHER_PACKETS.search(matches)):
@@ -179,7 +181,7 @@ def _parse_nft(text: str) -> Iterator[tuple[str, _Table]]:
             for line in map(str.strip, lines.splitlines()):
                 if hook := re.match(r"type \w+ hook (\w+)", line):
                     chain.hook = hook[1]
-                    chain.drop_policy = f"chain {chain_name}: policy drop" * ("policy drop" in line)
+                    chain.drop_policy = f"chain {chain_name}: policy drop" if "policy drop" in line else ""
                 elif not NFT_OTHER_PACKETS.search(line):
                     chain.rules += _parse_nft_rule(line)
         yield f"{family} {name}", table
@@ -192,7 +194,7 @@ def _parse_nft_rule(line: str) -> Iterator[_Rule]:
     ports = _parse_ranges(" ".join(numbers for _, numbers in NFT_PORTS.findall(code)))
     matches = NFT_VERDICT.split(code)[0].replace("ct status dnat", "")
     is_conditional = bool(NFT_PROTOCOL.sub("", NFT_PORTS.sub("", NFT_NEUTRAL.sub("", matches))).strip())
-    for verdict in NFT_VERDICT.findall(code) or ["drop"] * ("vmap @" in code):
+    for verdict in NFT_VERDICT.findall(code) or (["drop"] if "vmap @" in code else []):
         yield _Rule(line, verdict.split()[-1], protocols, ports, is_conditional)
 
 

@@ -49,7 +49,7 @@ def find_proxy_urls(
             project = next((name for name, other in containers if _leads_to(proxy, host, other, machine_address)), "")
             if project and open_ports and DOMAIN.fullmatch(host.name):
                 urls.setdefault(
-                    project, f"{host.scheme}://{host.name}{f':{open_ports[0]}' * (usual_port not in open_ports)}/"
+                    project, f"{host.scheme}://{host.name}{f':{open_ports[0]}' if usual_port not in open_ports else ''}/"
                 )
     return urls
 

@@ -126,7 +126,6 @@ class OldProject:
         )
 
     def container_of(self, part: str) -> OldContainer | None:
-        """Return the container of the Compose service `part`, or None."""
         return next((container for container in self.containers if container.part == part), None)
 
 

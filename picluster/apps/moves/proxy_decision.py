@@ -186,12 +186,10 @@ class ProxyDecision:
         return {site.key: site for site in sites.sites if site.allow != ()} if sites else {}
 
     def _list_sites_of(self, apps: Collection[str]) -> list[Site]:
-        """Return the open sites that lead to a service of these apps."""
         services = {service.name for app in apps for service in services_named(self.inventory, app)}
         return [site for site in self._get_open_sites().values() if site.service in services]
 
     def _list_containers(self, route: Route) -> list[OldContainer]:
-        """Return the containers that the route may lead to."""
         name = route.target.container.name if isinstance(route.target, ContainerTarget) else ""
         projects = (project for project in self.projects if project.name in route.projects)
         return [container for project in projects for container in project.containers if name in ("", container.name)]

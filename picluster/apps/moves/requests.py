@@ -38,7 +38,6 @@ class GetArchitecture(CommandRequest[str]):
         return "dpkg --print-architecture"
 
     def read(self, reply: Reply) -> str:
-        """Return the architecture in the reply, such as `arm64`."""
         reply.check()
         return reply.lines[-1]
 
@@ -183,5 +182,4 @@ class PackFolder(VolumeCommand[None]):
 
 
 def _build_script_command(volume: Volume, script: str, *arguments: str) -> str:
-    """Return the shell command that runs a script with these arguments in the volume's folder."""
     return format_volume_script(volume.path, shlex.join(["sh", "-c", script, "-", *arguments]))

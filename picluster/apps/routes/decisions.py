@@ -40,7 +40,6 @@ class RouteDecision:
 
     @property
     def is_new_site(self) -> bool:
-        """Whether a new site is written for the route."""
         return self.outcome in (RouteOutcome.MOVES, RouteOutcome.STAYS)
 
     @property

@@ -25,7 +25,6 @@ class Match:
     """The condition that sites lack. With one, the rule matches only some requests for this host and path, or none."""
 
     def covers(self, host: str, path: str) -> bool:
-        """Return whether this alternative's host pattern and path include the given host and path."""
         return fnmatchcase(host, self.host) and covers_path(self.path, path)
 
 

@@ -318,7 +318,6 @@ def _to_push_outcome(inspection: Outcome[_StateBeforePush]) -> Outcome[PushResul
 
 
 def _replace_reload_by_restart(change: Change) -> Change:
-    """Return a copy of the change that restarts the agent instead of reloading it."""
     new_steps = [
         steps.ChangeUnit(UNIT, enabled=True, state="restarted") if isinstance(step, steps.ChangeUnit) else step
         for step in change.steps
@@ -347,7 +346,6 @@ def _read_electorate(agent: AgentFact) -> Electorate | None:
 
 
 def _is_installed(file: TextFile, facts: Facts) -> bool:
-    """Return whether the node has the file with exactly this content."""
     installed = facts.files.get(file.path)
     return installed is not None and installed.digest == _hash_content(file)
 

@@ -63,7 +63,7 @@ def offer_node(session: Session, address: str, node: str, *, yes: bool) -> bool 
         raise PiclusterError(f"{node} is not ready to take an app, so nothing was changed. See picluster status")
     services = session.inventory.services_of(address, RunMode.ONCE)
     apps = tuple(dict.fromkeys(service.app_name for service in services))
-    replica = ", and give it a replica of the data" * any(service.volumes for service in services)
+    replica = ", and give it a replica of the data" if any(service.volumes for service in services) else ""
     session.watcher.clear_display()
     if not confirm(f"Add {node} to the `nodes` of {join_with_and(apps)} in {session.path}{replica}?", yes=yes):
         return None

@@ -57,7 +57,7 @@ def run(options: ResetOptions) -> int:
             show_message(line)
         if floating := find_given_up_address(inventory, node.name):
             show_message(f"{node.name} first gets {floating.address} back. The apps will no longer respond at that address.")
-        remark = " Its data stays on it." * bool(left_behind)
+        remark = " Its data stays on it." if left_behind else ""
         is_agreed = confirm(f"Uninstall picluster from {node.name}?{remark}", yes=options.yes)
         if not is_agreed or not confirm_own_machine(inventory, [node.name], options.own_machine, "reset"):
             show_message("nothing was done")

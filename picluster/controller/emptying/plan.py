@@ -164,7 +164,6 @@ def predict_replicas(situation: Situation, plan: EmptyingPlan) -> Inventory:
 
 
 def list_groups(inventory: Inventory, text: str, node: str, busy_addresses: Collection[str] = ()) -> list[Group]:
-    """Return the groups that the node's removal changes."""
     services: dict[str, list[Service]] = defaultdict(list)
     for service in inventory.services:
         services[service.address or service.name].append(service)
@@ -192,7 +191,6 @@ def list_groups(inventory: Inventory, text: str, node: str, busy_addresses: Coll
 
 
 def list_data_paths(volume: Volume) -> tuple[str, str]:
-    """Return the folders in which a node may have the volume's data."""
     return volume.path, f"{COPIES}/{volume.name}/live"
 
 
@@ -406,7 +404,7 @@ def _describe_transfer(situation: Situation, group: Group, transfer: Transfer, r
         has_disk = any(volume.disk_on(node) for volume in group.volumes)
         parts.append(f"{heir} gets its replica{', on the card instead of a disk' * has_disk}")
     else:
-        parts.append(f"{heir} takes its place{', with data of its own' * bool(group.volumes)}")
+        parts.append(f"{heir} takes its place{', with data of its own' if group.volumes else ''}")
     if moves and not transfer.unreplicated:
         parts.append("it restarts on another Pi")
     if any(volume.mirrored for volume in group.volumes):

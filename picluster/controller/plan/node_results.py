@@ -51,7 +51,6 @@ def add_apply_outcome(report: NodeReport, outcome: Outcome[StepCounts]) -> NodeR
 
 
 def add_reboot_outcome(report: NodeReport, outcome: Outcome[None]) -> NodeReport:
-    """Return the node's report with the duration of its reboot added, and marked as rebooted or as failed."""
     took_s = report.took_s + outcome.took_s
     if outcome.failure is not None:
         return replace(report, state=State.FAILED, took_s=took_s, text=str(outcome.failure))

@@ -97,7 +97,6 @@ def _describe_lack_of_volume_space(context: NodeContext, other_bytes: int) -> st
 
 
 def _free_bytes_for_volumes(context: NodeContext) -> int:
-    """Return the free bytes of the node's file system for volumes."""
     return context.facts.space.get(volume_space.COPIES, context.facts.free_bytes)
 
 

@@ -82,7 +82,6 @@ class Report:
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:
-        """The reports of the nodes that have failed."""
         return tuple(node for node in self.nodes if node.state is State.FAILED)
 
     @property

@@ -65,7 +65,7 @@ def _format_nodes(nodes: Sequence[NodeReport], *, merges: bool) -> list[str]:
 
 def _list_cells(node: NodeReport) -> tuple[str, ...]:
     name = f"{SIGNS[node.state]} {node.node}"
-    remarks = "; ".join(filter(None, (node.text, "needs a reboot" * node.awaits_reboot))).replace("\n", "\n    ")
+    remarks = "; ".join(filter(None, (node.text, "needs a reboot" if node.awaits_reboot else ""))).replace("\n", "\n    ")
     if node.state is State.FAILED:
         return name, f"{node.result}: {remarks}"
     return name, node.result, f"{node.took_s:.1f} s", remarks
@@ -79,7 +79,7 @@ def _summarize(report: Report) -> str:
         return f"nothing was changed {duration}"
     summary = "done" if report.changed else "nothing to do"
     if count := len(report.moved) + len(report.not_moved):
-        summary = f"migrated {len(report.moved)} of {count} app{'s' * (count > 1)}"
+        summary = f"migrated {len(report.moved)} of {count} app{'s' if count > 1 else ''}"
     return f"{summary} {duration}{', but problems remain' if report.troubles or report.unmet else ''}"
 
 

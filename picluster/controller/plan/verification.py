@@ -304,11 +304,9 @@ class Verification:
         return (*problems, *health.describe_problems(), *unreached)
 
     def _end_progress(self, node: str) -> None:
-        """Tell the progress display that the work on this node has ended."""
         self._pool.prompts.watcher.handle_progress(Progress(node, ProgressKind.ENDED, ""))
 
     def _node_named(self, name: str) -> Node:
-        """Return the inventory's node with this name."""
         return next(node for node in self._inventory.nodes if node.name == name)
 
 

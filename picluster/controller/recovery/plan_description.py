@@ -132,7 +132,7 @@ def _describe_unused_sources(state: SurvivingState, rescue: Rescue) -> Iterator[
         return
     replaced = [volume for volume in rescue.service.volumes if volume not in rescue.kept]
     others = [node for node in state.nodes if node != rescue.node and rescue.service.moving_volumes]
-    for node in (*[rescue.node] * bool(rescue.version), *others):
+    for node in (*([rescue.node] if rescue.version else []), *others):
         if any(find_copy_stamp(state, volume, node) for volume in replaced):
             yield f"not used: {_describe_copy(state, rescue, node)}"
     for version in state.list_backup_candidates(rescue.service, rescue.node):
@@ -155,7 +155,7 @@ def _describe_choice(state: SurvivingState, rescue: Rescue, choice: str) -> str:
     ]
     nodes = [source for source in sources if source in state.nodes]
     phrases += [f"the newer data on {node}" if phrases else _describe_copy(state, rescue, node) for node in nodes]
-    return f"with {', and '.join([*phrases, *['nothing to replace what is missing'] * (EMPTY in sources)])}:"
+    return f"with {', and '.join([*phrases, *(['nothing to replace what is missing'] if EMPTY in sources else [])])}:"
 
 
 def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str = "copy") -> str:
@@ -171,15 +171,17 @@ def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str =
         if changed_s - time_s > SAME_DATE_S
     )
     noun = noun if any(volume.is_copied for volume in rescue.service.volumes) else "folder"
-    doubt = ", which may be empty because an earlier recovery did not finish" * state.may_be_failed_restore(
-        rescue.service, node
+    doubt = (
+        ", which may be empty because an earlier recovery did not finish"
+        if state.may_be_failed_restore(rescue.service, node)
+        else ""
     )
     return f"the {noun} on {node}{date}{older_dates}{doubt}"
 
 
 def _describe_backup(state: SurvivingState, version: Version) -> str:
     when = "with a wrong date (" if version.wrong_date else f"from {_format_time_and_age(state, version.time_s)}, "
-    place = ["at the second location"] * (version.id in state.second_place)
+    place = ["at the second location"] if version.id in state.second_place else []
     return f"the backup {when}{', '.join([version.short_id, *place, *version.marks])})"
 
 

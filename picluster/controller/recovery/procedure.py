@@ -189,6 +189,5 @@ def _group_affected_services(state: SurvivingState, rescues: Collection[Rescue])
 
 
 def _list_affected_services(state: SurvivingState, rescues: Iterable[Rescue]) -> list[Service]:
-    """Return the services that use a volume of one of these rescues."""
     volumes = {volume.name for rescue in rescues for volume in rescue.service.volumes}
     return [service for service in state.inventory.services if volumes & {volume.name for volume in service.volumes}]

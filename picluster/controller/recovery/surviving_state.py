@@ -253,7 +253,6 @@ class SurvivingState:
 
 
 def build_holdings_request(inventory: Inventory, node: str) -> GetHoldings:
-    """Return the request for what a node has of the inventory's volumes."""
     volumes = [volume for service in inventory.services for volume in service.volumes if node in volume.nodes]
     disks = {volume.disk_on(node) for volume in volumes} - {""}
     return GetHoldings(folders=sorted({volume.path for volume in volumes}), disks=sorted(disks))

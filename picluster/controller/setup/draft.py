@@ -183,7 +183,6 @@ def _render_access_and_system(draft: Draft) -> Iterator[str]:
 
 
 def _render_nodes(draft: Draft) -> Iterator[str]:
-    """Yield the lines of a section for each node."""
     voting_note = "" if draft.gateway_decides or draft.best_voters else " All of them vote."
     yield f"# The nodes. An empty section is enough: mDNS finds the Pi by its name, at any address.{voting_note}"
     for number, node in enumerate(draft.nodes):

@@ -79,7 +79,6 @@ class CertificateSnapshot:
     or an empty string if there is none."""
 
     def certificate_path(self, site: str) -> str:
-        """Return the path of the file with a site's certificate."""
         return f"{self.directory}/sites/{site}.pem"
 
     def format_reset_command(self, domain: str) -> str:

@@ -182,7 +182,6 @@ def _build_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _encode_pem(key: ec.EllipticCurvePrivateKey, certificate: x509.Certificate) -> str:
-    """Return the unencrypted private key followed by the certificate, as PEM."""
     key_pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return (key_pem + certificate.public_bytes(Encoding.PEM)).decode()
 

@@ -44,7 +44,6 @@ def read_wireguard_setting(text: str, key: str) -> str:
 
 
 def list_vpn_devices(server_text: str) -> list[Device]:
-    """Return the named devices in the text of the server's configuration."""
     sections = ((DEVICE_COMMENT.search(section), section) for section in SECTION.split(server_text))
     return [
         Device(name[1], read_wireguard_setting(section, "AllowedIPs").removesuffix("/32"))
@@ -90,7 +89,6 @@ def add_device_section(server_text: str, device: Device, keys: DeviceKeys) -> st
 
 
 def remove_device_section(server_text: str, name: str) -> str:
-    """Return the server's configuration without the `[Peer]` of this device."""
     other_sections = (section for section in SECTION.split(server_text) if name not in DEVICE_COMMENT.findall(section))
     return "".join(other_sections).rstrip() + "\n"
 

@@ -82,7 +82,6 @@ DEVICES_CONFIRMED = "/run/picluster/vpn-devices-confirmed"
 
 
 def find_vpn_service(inventory: Inventory) -> Service | None:
-    """Return the inventory's WireGuard service, or None if there is none."""
     return next((service for service in inventory.services if service.unit == UNIT), None)
 
 

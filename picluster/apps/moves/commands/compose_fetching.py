@@ -150,7 +150,6 @@ class _ComposeCopy:
         return compose
 
     def _read_compose(self) -> ComposeProject:
-        """Read the local copy of the Compose project as it is now."""
         return ComposeProject(self._file, self._files)
 
     def _fetch_files(self, names: list[str]) -> None:
@@ -259,7 +258,6 @@ class _ComposeCopy:
 
 
 def _get_services(compose: ComposeProject) -> dict[str, Any]:
-    """Return the `services` mapping of the merged Compose files."""
     return cast("dict[str, Any]", compose.merged_document.content["services"])
 
 

@@ -62,7 +62,7 @@ class SetLayerKey(VolumeCommand[None]):
 
     def command(self) -> str:
         assert self.service.layer is not None
-        words = ("sh", "-ec", SET_KEY, "-", self.service.layer.path, "docker" * self.is_foreign, self.image_id)
+        words = ("sh", "-ec", SET_KEY, "-", self.service.layer.path, "docker" if self.is_foreign else "", self.image_id)
         return format_volume_script(self.volume.path, shlex.join(words))
 
 

@@ -155,7 +155,6 @@ class PiSide:
         holder = bring_address_to_volume(self._cluster, volume, str(using_service.address))
 
         def open_and_work(_node: Node, shell: Shell) -> None:
-            """Open the volume on the node, and call `work` while it is open."""
             with open_volume(shell, volume, using_service.name):
                 work(shell)
 
@@ -167,5 +166,4 @@ class PiSide:
         return holder
 
     def _list_nodes_named(self, name: str) -> list[Node]:
-        """Return a list with the inventory's node of this name, or an empty list."""
         return [node for node in self._session.inventory.nodes if node.name == name]

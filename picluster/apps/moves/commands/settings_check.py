@@ -47,7 +47,6 @@ def create_content_reader(content: Content, facts: DockerFacts) -> SettingsReade
 
 
 def create_project_reader(project: ComposeProject, facts: DockerFacts) -> SettingsReader:
-    """Return a reader for the settings in a project's Compose files."""
     return SettingsReader(project.merged_document, project.variables, project.files, facts)
 
 

@@ -358,7 +358,7 @@ class ProofResult:
         counts = Counter(
             {finding.subject: finding.kind for finding in findings if finding.subject not in changed_subjects}.values()
         )
-        amounts = join_with_and(f"{counts[kind]} {kind}{'s' * (counts[kind] > 1)}" for kind in KINDS if counts[kind])
+        amounts = join_with_and(f"{counts[kind]} {kind}{'s' if counts[kind] > 1 else ''}" for kind in KINDS if counts[kind])
         evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} unchanged"
         if not findings:
             return "only checked that it is running"

@@ -252,7 +252,7 @@ class SettingsReader:
             subpath = ""
         else:
             source, target, kind = (entry.read_text(key) or "" for key in ("source", "target", "type"))
-            flags = ["ro" * entry.read_flag("read_only"), entry.read_section("bind").read_text("propagation") or ""]
+            flags = ["ro" if entry.read_flag("read_only") else "", entry.read_section("bind").read_text("propagation") or ""]
             subpath = entry.read_section("volume").read_text("subpath") or ""
         target = posixpath.normpath(target)
         flags = sorted({"ro", *PROPAGATION}.intersection(flags) - {"rprivate"})

@@ -273,7 +273,7 @@ def _convert_mounts(
             yield keys | ({"volume": {"subpath": subpath}} if subpath else {})
             continue
         modes = (*inspected_mount.get("Mode", "").split(","), (request.get("BindOptions") or {}).get("Propagation"))
-        flags = ["ro"] * (not mount.is_written) + [mode for mode in PROPAGATION if mode in modes and mode != "rprivate"]
+        flags = ([] if mount.is_written else ["ro"]) + [mode for mode in PROPAGATION if mode in modes and mode != "rprivate"]
         yield f"{source}:{mount.target}:{','.join(flags)}".rstrip(":")
     for target, request in requests.items():
         if request["Type"] == "tmpfs":

@@ -21,7 +21,6 @@ OWN_RECIPES_FOLDER = "services"
 
 @cache
 def load_bundled_recipes() -> Mapping[str, ServiceRecipe]:
-    """Return the recipes that come with picluster, by name."""
     return {file.stem: read_recipe(file, file.name) for file in sorted(find_bundled_path("service_recipes").glob("*.toml"))}
 
 

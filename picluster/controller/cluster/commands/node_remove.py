@@ -61,7 +61,7 @@ def remove_node(path: Path, options: RemoveOptions) -> int:
             members.finish_interrupted_step()
         node = members.require_node(name)
         emptying = show_plan(editor, options)
-        loss = " without moving that data" * show_data_left_behind(editor, emptying)
+        loss = " without moving that data" if show_data_left_behind(editor, emptying) else ""
         question = f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}{loss}?"
         is_agreed = confirm(question, yes=options.yes)
         if not is_agreed or (

@@ -97,7 +97,7 @@ def retire_board(path: Path, options: ReplaceOptions) -> int | None:
         ]
         editor.session.watcher.clear_display()
         show_lines(*lines)
-        loss = " without moving that data" * bool(left_behind)
+        loss = " without moving that data" if left_behind else ""
         if not confirm(f"Replace {name}{loss}? The current node with this name will be stopped.", yes=options.yes):
             show_message(NOTHING_DONE)
             return None

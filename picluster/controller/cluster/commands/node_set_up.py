@@ -46,8 +46,8 @@ def judge_newcomer(path: Path, name: str, report: Report | None, *, awaits_vote:
     has_failed = any(node.node == name for node in report.failed)
     if not has_failed and report.standing is not None and name not in report.standing.unheard:
         return 0
-    vote = " It does not vote yet." * awaits_vote
-    command = f"picluster node add {name}{' --voter' * awaits_vote}"
+    vote = " It does not vote yet." if awaits_vote else ""
+    command = f"picluster node add {name}{' --voter' if awaits_vote else ''}"
     show_message(f"{name} is in {path} but is not set up.{vote} When it is reachable, run: {command}")
     return 2 if has_failed else 1
 
