@@ -29,7 +29,7 @@ class PortClash:
     text: str
 
 
-def find_port_clashes(inventory: Inventory) -> Iterator[PortClash]:
+def _find_port_clashes(inventory: Inventory) -> Iterator[PortClash]:
     """Yield the first clash of each two services.
 
     The inventory refuses a clash between two `ports` keys. A Compose file can publish more: ranges, other protocols, and
@@ -72,7 +72,7 @@ DATABASE_FOLDER = re.compile(r"/(?:var/lib|bitnami|data/db|opt/couchdb/data)(?:/
 def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
     """Yield the needs of each app. `source` is the inventory's path."""
     second_servers = _find_second_servers(inventory)
-    clashes = list(find_port_clashes(inventory))
+    clashes = list(_find_port_clashes(inventory))
     for name, app in apps_of(inventory).items():
         findings = second_servers.get(name, ())
         conflict = next((text for weight, text in findings if weight is Weight.DOES_NOT_WORK), "")

@@ -106,12 +106,12 @@ def plan_app(
     keys: dict[str, object] = {"compose": _make_relative_compose_path(project, path)}
     keys |= {"from": facts.origin} if facts.origin else {}
     address = next((service.address for service in replaced.values() if service.address), "")
-    answers = propose_address_and_nodes(inventory, imported, presets, facts, folders)
-    keys |= {"address": address} if address else choose_address_and_nodes(inventory, path, answers, imported, asks=asks)
+    answers = _propose_address_and_nodes(inventory, imported, presets, facts, folders)
+    keys |= {"address": address} if address else _choose_address_and_nodes(inventory, path, answers, imported, asks=asks)
     data_bytes = folders.data_bytes if facts.origin else _measure_local_data(project, imported, places, facts.folders)
     has_volume = bool(facts.origin) or any(volume.folder not in places for volume in imported.volumes)
     if has_volume or not replaced:  # `up` may find a volume in an image
-        nodes = cast("list[str]", keys.setdefault("nodes", list_nodes_of_address(inventory, address)))
+        nodes = cast("list[str]", keys.setdefault("nodes", _list_nodes_of_address(inventory, address)))
         keep = presets.get("keep", find_earlier_keep(replaced) or choose_keep(nodes, facts.ssd_nodes))
         keys |= _build_volume_keys(keep, presets.get("size", ""), data_bytes or 0, imported)
     renamed = _rename_clashing_folders(imported) | folders.folders
@@ -126,7 +126,7 @@ def plan_app(
     )
     fetch_ports = partial(_find_exposed_ports, imported, facts)
     sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
-    without_sites = load_with_usable_address(new_text, path, name)
+    without_sites = _load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=any(map(_is_reached, services_named(without_sites, name))))
     notes = [*tool_notes, *sites.list_warnings()]
     notes += () if facts.origin else describe_local_data(inventory, project, imported, replaced, places)
@@ -159,7 +159,7 @@ def _build_conversion_target(
         "",
         is_app=True,
         part_images=facts.images,
-        home=guess_home(inventory, presets),
+        home=_guess_home(inventory, presets),
         subnet=inventory.subnet,
         address=presets.get("address", ""),
     )
@@ -259,7 +259,7 @@ def _measure_local_data(
     return None if None in sizes else sum(filter(None, sizes))
 
 
-def propose_address_and_nodes(
+def _propose_address_and_nodes(
     inventory: Inventory, imported: ConvertedProject, preset_answers: Mapping[str, str], facts: AppFacts, folders: FolderPlan
 ) -> dict[str, str]:
     """Return the answers for `address` and `nodes` that the owner has given, or that follow from other apps.
@@ -308,7 +308,7 @@ def _find_proxy_address(inventory: Inventory, imported: ConvertedProject) -> str
     return ""
 
 
-def choose_address_and_nodes(
+def _choose_address_and_nodes(
     inventory: Inventory, inventory_path: Path, preset_answers: Mapping[str, str], imported: ConvertedProject, *, asks: bool
 ) -> dict[str, object]:
     """Return the app's keys `address` and `nodes`. Those that are not preset are asked for if `asks`, or get defaults.
@@ -344,14 +344,14 @@ def choose_address_and_nodes(
         and "nodes" not in preset_answers
         and (floating.homes or {*floating.candidate_names} != {*list_member_names(inventory)})
     ):
-        return {"address": floating.name, "nodes": list_nodes_of_address(inventory, floating.name)}
+        return {"address": floating.name, "nodes": _list_nodes_of_address(inventory, floating.name)}
     return {
         "address": floating.name if floating else address,
         "nodes": collect_answer(questions[1]).replace(",", " ").split(),
     }
 
 
-def list_nodes_of_address(inventory: Inventory, address: str) -> list[str]:
+def _list_nodes_of_address(inventory: Inventory, address: str) -> list[str]:
     """Return the nodes for an app at this floating address, or an empty list if there is no such address.
 
     These are the nodes that have the address's data. If there are none, they are its first two candidates, or all candidates
@@ -361,7 +361,7 @@ def list_nodes_of_address(inventory: Inventory, address: str) -> list[str]:
     return list(floating.homes or floating.candidate_names[: None if floating.copied else 2]) if floating else []
 
 
-def guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network | None:
+def _guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network | None:
     """Return the home's network as the inventory will judge it, before the app has its address."""
     floating = (one.address for one in inventory.configuration.addresses)
     known = (*floating, *(node.address for node in inventory.nodes), presets.get("address"))
@@ -369,7 +369,7 @@ def guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network 
     return next(filter(None, networks), None)
 
 
-def load_with_usable_address(text: str, path: Path, app: str) -> Inventory:
+def _load_with_usable_address(text: str, path: Path, app: str) -> Inventory:
     """Load the inventory with the new app. Raises PiclusterError if clients would not reach the app at its address."""
     inventory = load(text, str(path))
     for service in services_named(inventory, app):

@@ -63,7 +63,7 @@ def is_loopback(port: Port) -> bool:
     return port.at.startswith("127.") or port.at == "::1"
 
 
-def find_new_port_number(container: PlacedContainer, port: Port) -> int:
+def _find_new_port_number(container: PlacedContainer, port: Port) -> int:
     """Return the number under which the house reaches this port at the floating address, or 0."""
     service = container.service
     if service is None or service.container is None:
@@ -96,7 +96,7 @@ def list_port_decisions(container: PlacedContainer, old_address: str, sites_addr
             count,
             port.protocol,
         )
-        number = find_new_port_number(container, port)
+        number = _find_new_port_number(container, port)
         new_endpoint = _format_ports(container.new_address, number, count, port.protocol)
         if container.is_proxy and sites_address and str(port) in WEB_PORTS:
             new_endpoint = f"{sites_address}:{port}"
@@ -157,9 +157,9 @@ def _join_ranges(container: PlacedContainer) -> list[tuple[Port, int]]:
     ports = {(port.protocol, is_loopback(port), port.number): port for port in container.ports if port.number}
     for (protocol, is_local, number), port in sorted(ports.items()):
         previous = ports.get((protocol, is_local, number - 1))
-        previous_number = find_new_port_number(container, previous) if previous else 0
+        previous_number = _find_new_port_number(container, previous) if previous else 0
         expected_number = previous_number + 1 if previous_number else 0
-        if previous and not container.is_proxy and find_new_port_number(container, port) == expected_number:
+        if previous and not container.is_proxy and _find_new_port_number(container, port) == expected_number:
             ranges[-1] = (ranges[-1][0], ranges[-1][1] + 1)
         else:
             ranges.append((port, 1))
@@ -284,7 +284,7 @@ def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldM
     verb = "calls" if link.is_certain else "may call"
     call = f"{caller.name} {verb} {callee.name} at {link.target} (in {join_first_few(link.places)})"
     if is_link_preserved(link, new_links):
-        is_at_new_address = link.machine_port and find_new_port_number(callee, link.machine_port)
+        is_at_new_address = link.machine_port and _find_new_port_number(callee, link.machine_port)
         explanation = f" because the Pis translate it to {callee.new_address}:{link.number}" if is_at_new_address else ""
         return LinkDecision(
             apps, link.target, link.target, LinkOutcome.MOVES, f"{call}. That will keep working{explanation}"
@@ -316,7 +316,7 @@ def _find_replacement_target(link: OldLink, machine: OldMachine) -> tuple[str, s
     ports = [link.machine_port] if link.machine_port else [port for port in callee.ports if link.number in (0, port.inside)]
     for port in ports:
         reachable_number = 0 if is_loopback(port) else port.number
-        number = find_new_port_number(callee, port) if callee.service else reachable_number
+        number = _find_new_port_number(callee, port) if callee.service else reachable_number
         if number:
             return f"{address}:{number}", f"Change it to {address}:{number}"
     return "", f"Publish that port of {callee.name} and call it at {address}"

@@ -42,7 +42,7 @@ def count_wrapping_words(words: Sequence[str]) -> int:
     return start
 
 
-def runs_text_here(words: Sequence[str]) -> bool:
+def _runs_text_here(words: Sequence[str]) -> bool:
     """Tell whether the text after the `-c` of this command is run by a shell of this machine, as with `flock FILE -c`."""
     rest = words[count_wrapping_words(words) :]
     return bool(rest) and posixpath.basename(rest[0]) in (*SHELLS, "-c")
@@ -171,7 +171,7 @@ class _Shell:
             if has_text and command.wrapped_program != "ssh":
                 inner = self.split(command.texts[-1][1:-1])  # as in sh -c, su -c and flock -c
                 for one in inner:
-                    one.may_be_remote |= not runs_text_here(command.words)
+                    one.may_be_remote |= not _runs_text_here(command.words)
                 commands += inner
                 if inner:
                     inner[0].operator = command.operator

@@ -53,7 +53,7 @@ def hash_mosquitto_password(password: str, salt: bytes, iterations: int = ITERAT
     return f"$7${iterations}${base64.b64encode(salt).decode()}${base64.b64encode(digest).decode()}"
 
 
-def format_subnet_match(address: str) -> str:
+def _format_subnet_match(address: str) -> str:
     """Return an nftables match for senders in the /24, or for IPv6 the /64, of this address."""
     if ":" in address:
         return f"ip6 saddr {ipaddress.ip_network(f'{address}/64', strict=False)}"
@@ -65,7 +65,7 @@ FORMS: Mapping[str, Callable[[str, bytes], str]] = {
     "commas": lambda answer, _: ",".join(answer.replace(",", " ").split()),
     "semicolons": lambda answer, _: ";".join(answer.replace(",", " ").split()),
     "quoted": lambda answer, _: json.dumps(answer),
-    "neighbours": lambda answer, _: format_subnet_match(answer),
+    "neighbours": lambda answer, _: _format_subnet_match(answer),
     "host": lambda answer, _: f"[{answer}]" if ":" in answer else answer,
     "version": lambda answer, _: "6" if ":" in answer else "4",
     "mosquitto": hash_mosquitto_password,

@@ -27,7 +27,7 @@ HARMLESS_CADDY_DIRECTIVE = re.compile(r"(?:\d+_)?(?:reverse_proxy|tls|encode|log
 UPSTREAMS = re.compile(r"\{\{\s*upstreams(?:\s+(https?))?(?:\s+(\d{1,5}))?\s*\}\}")
 
 
-def read_caddy_routes(container: LabelledContainer) -> Iterator[Route]:
+def _read_caddy_routes(container: LabelledContainer) -> Iterator[Route]:
     """Yield a route for each host name in the container's labels for caddy-docker-proxy. It has an objection if a directive
     may be a login, or if `reverse_proxy` does not simply lead to the container."""
     labels = {key.lower(): value for key, value in container.labels.items()}
@@ -50,7 +50,7 @@ def read_caddy_routes(container: LabelledContainer) -> Iterator[Route]:
             yield Route(name, "", ContainerTarget(container, port, is_https), access, CADDY, frozenset([container.project]))
 
 
-def read_nginx_routes(container: LabelledContainer) -> Iterator[Route]:
+def _read_nginx_routes(container: LabelledContainer) -> Iterator[Route]:
     """Yield a route for each host name in the container's variable VIRTUAL_HOST, which nginx-proxy reads. It has an
     objection if it is internal, is for a path, or speaks neither HTTP nor HTTPS."""
     variables = container.variables
@@ -90,8 +90,8 @@ def read_routes(
     """
     routes = read_traefik_routes(containers, traefiks or [Traefik()], machine_address)
     for container in containers:
-        routes += [route.close(caddy_objection) for route in read_caddy_routes(container)]
-        routes += [route.close(nginx_objection) for route in read_nginx_routes(container)]
+        routes += [route.close(caddy_objection) for route in _read_caddy_routes(container)]
+        routes += [route.close(nginx_objection) for route in _read_nginx_routes(container)]
     routes_by_key: dict[str, list[Route]] = {}
     for route in routes:
         routes_by_key.setdefault(route.key, []).append(

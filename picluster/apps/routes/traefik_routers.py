@@ -190,10 +190,10 @@ class RouterReader:
         routes = []
         for owner, options in self._services.get(qualify_name(name, source.provider), ()):
             access = self.middlewares.read_list(options.get("middlewares", ""), owner.provider)
-            route = Route("", access=access.combine(Access(lost_effects=list_lost_options(options))))
+            route = Route("", access=access.combine(Access(lost_effects=_list_lost_options(options))))
             route = route.close(_find_label_objection(owner))
             try:
-                target = find_target(options, owner.container, self._containers, self._machine_address)
+                target = _find_target(options, owner.container, self._containers, self._machine_address)
             except PiclusterError as error:
                 routes.append(replace(route, projects=owner.projects).close(str(error)))
                 continue
@@ -255,7 +255,7 @@ def _normalize_name(name: str) -> str:
     return "-".join(re.findall(r"[^\W_]+", name))
 
 
-def find_target(
+def _find_target(
     options: Options, owner: LabelledContainer | None, containers: Sequence[LabelledContainer], machine_address: str
 ) -> ContainerTarget | AddressTarget:
     """Return the container or address to which a Traefik service with these options forwards.
@@ -279,7 +279,7 @@ def find_target(
     return ContainerTarget(owner, parse_port(options.get(PORT, "")) or min(owner.exposed, default=0), scheme == "https")
 
 
-def list_lost_options(options: Options) -> tuple[str, ...]:
+def _list_lost_options(options: Options) -> tuple[str, ...]:
     """Return a phrase for each option of a Traefik service that a site will lack, such as sticky sessions."""
     lost_options = [name for name in LOST_OPTIONS if has_option(options, name)]
     if not is_true(options.get(PASS_HOST, "true")):

@@ -121,7 +121,7 @@ def run(options: InventoryListOptions) -> int:
     inventory = read_inventory(path)
     if options.ansible:
         nodes = select_nodes(inventory, (options.host,) if options.host else ())
-        ssh_by_node = resolve_ssh_settings(path, inventory, nodes)
+        ssh_by_node = _resolve_ssh_settings(path, inventory, nodes)
         output = (
             build_host_variables(options.host, ssh_by_node[options.host])
             if options.host
@@ -131,11 +131,11 @@ def run(options: InventoryListOptions) -> int:
     elif options.json:
         print(export_inventory_json(inventory))
     else:
-        print("\n".join(format_node_table(inventory)))
+        print("\n".join(_format_node_table(inventory)))
     return 0
 
 
-def resolve_ssh_settings(inventory_path: Path, inventory: Inventory, nodes: list[Node]) -> dict[str, AnsibleSshSettings]:
+def _resolve_ssh_settings(inventory_path: Path, inventory: Inventory, nodes: list[Node]) -> dict[str, AnsibleSshSettings]:
     """Return the SSH settings by node, as `picluster ssh` uses them: with the users, ports and jump hosts of ~/.ssh/config.
 
     The known hosts in the inventory's secrets are prepared for OpenSSH, which may change that file.
@@ -155,18 +155,18 @@ def resolve_ssh_settings(inventory_path: Path, inventory: Inventory, nodes: list
     return ssh_by_node
 
 
-def format_node_table(inventory: Inventory) -> list[str]:
+def _format_node_table(inventory: Inventory) -> list[str]:
     """Return an aligned line for each node, with its name, its login and its roles."""
     groups = group_nodes_by_role(inventory)
     labels = {"voters": "votes", "witnesses": "witness", "candidates": "may hold"}
     rows = [
-        (node.name, describe_login(node), ", ".join(labels[group] for group, names in groups.items() if node.name in names))
+        (node.name, _describe_login(node), ", ".join(labels[group] for group, names in groups.items() if node.name in names))
         for node in inventory.nodes
     ]
     return format_table(rows)
 
 
-def describe_login(node: Node) -> str:
+def _describe_login(node: Node) -> str:
     """Return the node's SSH login as `user@host`, followed by the port unless that is 22."""
     host = f"{node.name}.local" if node.address is None else str(node.address)
     return f"{node.access.user}@{host}" + (f" port {node.access.port}" if node.access.port != 22 else "")

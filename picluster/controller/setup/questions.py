@@ -111,10 +111,10 @@ def _parse_entries(line: str, proposed: Sequence[Item], parse: Callable[[str], I
     """Parse the nodes or addresses in a typed line. One that was proposed keeps its other values, such as the serial
     number."""
     proposed_by_answer = {entry.answer: entry for entry in proposed}
-    return tuple(proposed_by_answer.get(answer) or parse(answer) for answer in split_answer_line(line))
+    return tuple(proposed_by_answer.get(answer) or parse(answer) for answer in _split_answer_line(line))
 
 
-def split_answer_line(line: str) -> Iterator[str]:
+def _split_answer_line(line: str) -> Iterator[str]:
     """Yield the entries of a typed line, each as `pi1` or `pi1=192.168.1.21`.
 
     The line may read `pi1 and pi2`, `pi1, pi2`, `pi1 = 192.168.1.21` or `pi1 192.168.1.21`.

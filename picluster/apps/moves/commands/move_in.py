@@ -196,7 +196,9 @@ class _IncomingFolders:
             except PiclusterError as error:
                 show_message(f"! Anything written to {volume.name} on the Pis stays there, but cannot be listed: {error}")
                 continue
-            for line in describe_written_files(volume, node, find_written_files(folders), is_compared=bool(self._transfers)):
+            for line in _describe_written_files(
+                volume, node, _find_written_files(folders), is_compared=bool(self._transfers)
+            ):
                 show_message(line)
 
     def _copy_first_pass(self, volume: Volume, shell: Shell) -> None:
@@ -222,7 +224,7 @@ class _IncomingFolders:
             show_message(f"! {volume.name} already had data on the Pis, which was set aside: picluster services kept")
 
 
-def find_written_files(folders: Mapping[str, tuple[Listing, Listing]]) -> list[str]:
+def _find_written_files(folders: Mapping[str, tuple[Listing, Listing]]) -> list[str]:
     """Return the paths in a volume of the files that are new or changed, the newest first, without logs and caches.
 
     `folders` has each folder of the volume with its files as they came from Docker, and as they are now.
@@ -244,7 +246,7 @@ def _is_app_data(path: str, size: int) -> bool:
     return not path.startswith(OWN_FOLDERS) and not is_cache(f"/{path}", size)
 
 
-def describe_written_files(volume: Volume, node: str, paths: Sequence[str], *, is_compared: bool) -> Iterator[str]:
+def _describe_written_files(volume: Volume, node: str, paths: Sequence[str], *, is_compared: bool) -> Iterator[str]:
     """Without `is_compared`, the paths also have the files that came from Docker."""
     if not paths:
         return

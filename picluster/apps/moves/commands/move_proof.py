@@ -215,7 +215,7 @@ class MoveProof(Proof):
     """A proof that observes the Pis through a session, and so has to be used in that session's thread."""
 
     def __init__(self, session: Session, members: Sequence[GroupMember], *, to_docker: bool = False) -> None:
-        super().__init__(session.inventory, members, partial(observe_pis, session), to_docker=to_docker)
+        super().__init__(session.inventory, members, partial(_observe_pis, session), to_docker=to_docker)
 
 
 def _read_machine(host: DockerHost, inventory: Inventory) -> Machine:
@@ -288,7 +288,7 @@ def _observe_host(host: DockerHost, apps_by_project: Mapping[str, str], searches
     }
 
 
-def observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
+def _observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
     """Return whether each container in `searches` works on the Pis, and which mounts, ports and links it sees.
 
     What cannot be observed is `Unknown`.

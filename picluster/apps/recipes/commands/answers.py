@@ -48,7 +48,7 @@ PASSWORD_BYTES = 10
 """The random bytes of a generated password, which make sixteen letters and digits."""
 
 
-def parse_answer(text: str) -> tuple[str, str]:
+def _parse_answer(text: str) -> tuple[str, str]:
     """Split the `NAME=ANSWER` of `--set` into the name and the answer."""
     name, _, answer = text.partition("=")
     return name, answer
@@ -59,7 +59,7 @@ class AnswerOptions(DryRunOption):
 
     answers: tuple[tuple[str, str], ...] = repeated(
         "--set",
-        parse=parse_answer,
+        parse=_parse_answer,
         metavar="NAME=ANSWER",
         help="answer a question in advance, as in address=192.168.1.60; may be repeated",
     )
@@ -88,7 +88,7 @@ def collect_answers(
                 )
             continue
         if question.kind == PASSWORD:
-            answers[question.name] = read_or_choose_password(question, secrets / question.secret, terminal=terminal)
+            answers[question.name] = _read_or_choose_password(question, secrets / question.secret, terminal=terminal)
             continue
         settled_answer = preset_answers.get(question.name) or find_answer_in_inventory(question, inventory)
         if question.kind == NODE and not settled_answer:
@@ -163,7 +163,7 @@ def ask_until_valid(question: RecipeQuestion, proposal: str, nodes: Sequence[str
     raise PiclusterError(f"{question.words}: {problem}")
 
 
-def read_or_choose_password(question: RecipeQuestion, path: Path, *, terminal: bool) -> str:
+def _read_or_choose_password(question: RecipeQuestion, path: Path, *, terminal: bool) -> str:
     """Return the password in the file at `path`, or a typed or generated one if there is no such file.
 
     The owner is asked only if `terminal` is set. Nothing is written. Raises PiclusterError if there is no valid password, or
