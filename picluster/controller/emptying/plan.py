@@ -402,7 +402,7 @@ def _describe_transfer(situation: Situation, group: Group, transfer: Transfer, r
         parts += [] if moves else ["stays on its other Pis"]
     elif group.single_services and group.volumes:
         has_disk = any(volume.disk_on(node) for volume in group.volumes)
-        parts.append(f"{heir} gets its replica{', on the card instead of a disk' * has_disk}")
+        parts.append(f"{heir} gets its replica{', on the card instead of a disk' if has_disk else ''}")
     else:
         parts.append(f"{heir} takes its place{', with data of its own' if group.volumes else ''}")
     if moves and not transfer.unreplicated:

@@ -57,7 +57,7 @@ def run_add(options: AddOptions) -> int:
 def describe_addition(path: Path, inventory: Inventory, name: str, *, voter: bool) -> str:
     """Return the question that `node add` asks first."""
     if inventory.node(name) is None:
-        return f"Add {name} to {path}{' and give it a vote' * voter}?"
+        return f"Add {name} to {path}{' and give it a vote' if voter else ''}?"
     action = "Give it a vote" if voter and name not in inventory.configuration.voters else "Set it up"
     return f"{name} is already in {path}. {action}?"
 

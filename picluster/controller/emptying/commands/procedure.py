@@ -132,7 +132,7 @@ class Emptying:
             if node in self.situation.in_service:
                 with suppress(PiclusterError):  # the first error matters
                     self._connect().ask(node, Activate())
-            again = f"picluster node remove {node}{' --gone' * self.situation.is_gone}"
+            again = f"picluster node remove {node}{' --gone' if self.situation.is_gone else ''}"
             raise ProvisionError(f"{error}\n{node} is still in the cluster. To continue, run again: {again}") from error
         members.write_inventory(remove_notes(members.edition.text, node))
         self._keep_other_edits()
