@@ -32,7 +32,7 @@ from picluster.cards.card import Card, KeyPair
 from picluster.cards.first_boot_kind import detect_mechanism
 from picluster.cards.flashing.card_writer import CardJob
 from picluster.cards.flashing.flash import flash_image
-from picluster.cards.flashing.source import Image
+from picluster.cards.flashing.stream import Image
 from picluster.cards.system.decompression import examine_image_file
 from picluster.cards.system.fat import BootFat
 from picluster.cards.system.image_file import ImageFile

@@ -242,7 +242,7 @@ def test_one_module_replaces_files() -> None:
         "agent/system/history_file.py",
         "cards/system/image_cache.py",
         "cards/system/image_file.py",
-        "jobs/system/results.py",
+        "jobs/system/connection.py",
         "provision/remote/card/repair.py",
         "provision/remote/steps/environment.py",
         "services/updates/system/files.py",

@@ -32,7 +32,7 @@ from benchmarks.apps.rows import MET, MISSED, NOT_MEASURED, ROWS
 from benchmarks.apps.world import DOCKER, ClusterStage, WorldWithDocker
 from picluster.errors import LabError
 from picluster.lab.booted.hardware import PROFILES, Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
+from picluster.lab.booted.machine import find_booted_lab_obstacle
 from picluster.lab.booted.machines import run_world
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.machines.support.many_apps import PATIENCE_S

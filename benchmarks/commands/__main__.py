@@ -26,7 +26,7 @@ from benchmarks.commands.without_pis import measure_without_pis
 from benchmarks.progress import Progress
 from picluster.errors import LabError
 from picluster.lab.booted.hardware import PROFILES, Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
+from picluster.lab.booted.machine import find_booted_lab_obstacle
 from tests.support.releases import RELEASES
 
 WITHOUT_PIS = "without-pis"

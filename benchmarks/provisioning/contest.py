@@ -21,7 +21,7 @@ from benchmarks.provisioning.runner import measure
 from benchmarks.results import Finding, Results
 from picluster import __version__
 from picluster.errors import LabError
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
+from picluster.lab.booted.machine import find_booted_lab_obstacle
 
 
 class Contest:

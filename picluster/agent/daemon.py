@@ -20,19 +20,17 @@ from picluster.agent.configuration import AgentConfiguration, Mode
 from picluster.agent.effect_runner import EffectRunner
 from picluster.agent.granted_terms import GrantedTerms
 from picluster.agent.handover_checks import HandoverChecks
-from picluster.agent.heartbeat_schedule import PEERS_PER_TURN, HeartbeatSchedule
+from picluster.agent.heartbeat_schedule import PEERS_PER_TURN, Greetings, HeartbeatSchedule
 from picluster.agent.hosting.dead_connections import DeadConnections
 from picluster.agent.hosting.local_data import LocalData
-from picluster.agent.hosting.paused_services import find_pausable
+from picluster.agent.hosting.paused_services import LateRenewals, find_pausable
 from picluster.agent.hosting.services import LocalServices
 from picluster.agent.hosting.waiting_clients import WaitingClients
 from picluster.agent.interface_choice import AddressInterfaces
-from picluster.agent.late_renewals import LateRenewals
 from picluster.agent.latency_probe import LatencyMeter, Listener
 from picluster.agent.local_status import LocalStatus
 from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.network_checks import NetworkChecks
-from picluster.agent.observation.greetings import Greetings
 from picluster.agent.observation.last_takeovers import LastTakeovers
 from picluster.agent.observation.snapshot_builder import (
     PeerReport,

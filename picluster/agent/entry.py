@@ -3,34 +3,35 @@
 from __future__ import annotations
 
 import gc
+import json
 import secrets
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
-from picluster.agent.control import ControlServer
+from picluster.agent.control import ControlServer, Reloads
 from picluster.agent.daemon import Agent, Ports
-from picluster.agent.hosting.no_clients import NoClients
 from picluster.agent.interface_choice import find_own_floating_addresses
 from picluster.agent.journal import Journal
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.loop import run_agent_loop
 from picluster.agent.messenger import Identity
 from picluster.agent.observation.entry import open_beacon, open_datagrams
-from picluster.agent.reloads import Reloads
-from picluster.agent.system.address_note import write_address_note
 from picluster.agent.system.control import ControlSocket
 from picluster.agent.system.executor_socket import AgentEnd, MakeGate
-from picluster.agent.system.order_file import OrderFile
+from picluster.agent.system.order_file import OrderFile, StopLockFiles
 from picluster.agent.system.service_processes import ServiceProcesses
-from picluster.agent.system.stop_locks import StopLockFiles
 from picluster.core.interfaces import AddressKeeper, Clock, TcpClients
 from picluster.core.model.events import Event, EventKind, Severity
-from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME
+from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.model.messages import TcpClient
+from picluster.core.model.present_addresses import NOTE_NAME, PresentAddresses
+from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME, RunMode
+from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.clock import reload_time_zone
 from picluster.core.portable.host import LINUX, NAME
 from picluster.core.system.clock import BootClock
@@ -40,12 +41,13 @@ from picluster.discovery.fresh_card import sanitize_model, sanitize_serial
 from picluster.errors import PiclusterError
 from picluster.failover.system.boot_state import FileBootRecord
 
-if TYPE_CHECKING:
-    from picluster.agent.system.service_gate import ServiceGate
-
 INSTALLED_CONFIGURATION_DIR = Path("/etc/picluster")
 SERIAL_FILE = Path("/proc/device-tree/serial-number")
 MODEL_FILE = Path("/proc/device-tree/model")
+
+
+if TYPE_CHECKING:
+    from picluster.agent.system.service_gate import ServiceGate
 
 
 def run_agent(path: Path, *, urgent: bool = False) -> None:
@@ -222,3 +224,39 @@ def report_refused_reload(agent: Agent, refusal: str) -> None:
     if refusal:
         text = f"the new configuration was rejected, so the old one stays in use: {refusal}"
         agent.emit(Event(EventKind.RECONFIGURED, Severity.BAD, text))
+
+
+def write_address_note(run_dir: Path, inventory: Inventory) -> None:
+    """If that fails, containers use the addresses in their units, and not those of an earlier note."""
+    entries = {}
+    for service in inventory.services:
+        floating = inventory.configuration.find_address(service.address or "")
+        if service.container and service.run is RunMode.ONCE and floating and floating.address.version == 4:
+            fixed = [ports.at for ports in service.container.network.unmanaged_ports if ports.at]
+            entries[service.name] = PresentAddresses(str(floating.address), service.container.door, fixed)
+    with suppress(OSError):
+        if entries:
+            write_atomically(run_dir / NOTE_NAME, json.dumps(entries).encode(), 0o644)
+            return
+    with suppress(OSError):
+        (run_dir / NOTE_NAME).unlink()
+
+
+class NoClients:
+    """A `picluster.core.interfaces.TcpClients` for agents whose addresses are not in a kernel."""
+
+    def list_connections(self, addresses: Collection[FloatingAddress]) -> Mapping[str, Collection[TcpClient]]:
+        """Return an empty list of clients for each address."""
+        return {floating.name: () for floating in addresses}
+
+    def tickle(self, floating: FloatingAddress, client: TcpClient) -> None:
+        """Do nothing, since there are no connections to reset."""
+
+    def keep_waiting(self, floating: FloatingAddress, service: str, ports: Collection[int]) -> None:
+        """Do nothing, since there are no connections to hold back."""
+
+    def let_in(self, service: str) -> None:
+        """Do nothing, since no connections were held back."""
+
+    def close(self) -> None:
+        """Do nothing, since nothing is open."""

@@ -2,22 +2,44 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.agent.messenger import Messenger
 from picluster.agent.network_checks import NetworkChecks
-from picluster.agent.quorum_watch import QuorumWatch
 from picluster.agent.service_publisher import ServicePublisher
-from picluster.core.model.events import Event, EventKind
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.inventory import Configuration, Inventory
 from picluster.failover.effects import Effect
 from picluster.failover.member import Member
 
 PRESENCE_EVENTS = (EventKind.PEER_UP, EventKind.PEER_DOWN, EventKind.PEER_MOVED)
 PEER_REVIEW_NS = 1_000_000_000
 """How often the peers are reviewed if none has come, gone, or reported anything new."""
+
+
+class QuorumWatch:
+    """Remembers whether this node hears a quorum, so that each change becomes one event."""
+
+    def __init__(self) -> None:
+        self._has_quorum: bool | None = None
+        """Whether a quorum was heard last time; None while it is too early to tell."""
+
+    def detect_change(self, configuration: Configuration, voters: Collection[str], *, arriving: bool) -> Event | None:
+        """Return an event if the quorum was lost or gained since the last call, or is judged for the first time; else None.
+
+        `voters` are those that are heard. While this node is `arriving`, it may not have heard all of them yet, so a missing
+        quorum is not reported.
+        """
+        has_quorum = configuration.has_quorum(voters)
+        if has_quorum == self._has_quorum or (arriving and not has_quorum):
+            return None
+        self._has_quorum = has_quorum  # the first time either is news
+        count = f"{len(voters)} of {len(configuration.voters)} voters responding, {configuration.majority} needed"
+        if has_quorum:
+            return Event(EventKind.QUORUM_REGAINED, Severity.INFO, f"quorum: {count}")
+        return Event(EventKind.QUORUM_LOST, Severity.BAD, f"no quorum: {count}")
 
 
 class PeerReview:

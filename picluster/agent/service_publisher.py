@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from picluster.agent.hosting.local_data import LocalData
+from picluster.agent.hosting.paused_services import LateRenewals
 from picluster.agent.hosting.services import LocalServices
 from picluster.agent.hosting.waiting_clients import WaitingClients
-from picluster.agent.late_renewals import LateRenewals
 from picluster.agent.messenger import Messenger
 from picluster.core.frozen import replace
 from picluster.core.model.events import Event

@@ -12,7 +12,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from picluster.cli.help_text import format_sections
+from picluster.cli.verbs import format_sections
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, Options, word
 from picluster.core.portable.bundled import find_bundled_path

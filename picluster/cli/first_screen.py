@@ -9,7 +9,7 @@ from pathlib import Path
 
 from picluster.agent.commands.agent_access import RunDirOption, read_local_status
 from picluster.cli.command_line import replace_page_paths
-from picluster.cli.help_text import PURPOSE, format_sections
+from picluster.cli.verbs import PURPOSE, format_sections
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.survival import describe_counts
 from picluster.core.console.parser import parse_options

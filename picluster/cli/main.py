@@ -18,8 +18,7 @@ from functools import partial
 
 from picluster import __version__
 from picluster.cli.command_line import parse_line, replace_page_paths
-from picluster.cli.help_text import format_all_verbs, format_short_help
-from picluster.cli.verbs import COMPOSE_WORDS, VERB_SYNONYMS, VERBS
+from picluster.cli.verbs import COMPOSE_WORDS, VERB_SYNONYMS, VERBS, format_all_verbs, format_short_help
 from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_forbidden_path_entries

@@ -1,6 +1,11 @@
-"""All verbs, in the order and the groups of the help."""
+"""All verbs, in the order and the groups of the help, and the lists of them that `picluster help` prints."""
 
 from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import islice
+
+from picluster.core.texts.layout import format_table
 
 VERBS = {
     "demo": "run virtual Pis: unplug one and watch another take over",
@@ -168,9 +173,38 @@ VERB_SYNONYMS = {
     "notifications": "notify",
 }
 """Names that other programs use for these verbs."""
+USAGE = "usage: picluster COMMAND …   (picluster COMMAND --help)"
+PURPOSE = "picluster keeps your Docker Compose apps running when a Raspberry Pi dies."
 
 
 def module_of(verb: str) -> str:
     """Return the name of the module that has the verb's `COMMAND`."""
     package = next((f"{name}.commands" for name, verbs in PACKAGES.items() if verb in verbs), "cli")
     return f"picluster.{package}.{verb.replace('-', '_')}"
+
+
+def format_sections(sections: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """Return a paragraph for each heading, with a line for each of its commands and what that does."""
+    rows = iter(format_table((row for commands in sections.values() for row in commands.items()), indent="  "))
+    return ["\n".join([f"{heading}:", *islice(rows, len(commands))]) for heading, commands in sections.items()]
+
+
+def format_short_help() -> str:
+    """Return the short help with the everyday verbs, which fits a terminal of 80 columns and 24 lines.
+
+    A pipe gets all verbs instead, since scripts read them from there.
+    """
+    further_help = "All commands: picluster help all      The manual: picluster docs"
+    return "\n".join([USAGE, PURPOSE, "", *format_sections(EVERYDAY), "", further_help])
+
+
+def format_all_verbs() -> str:
+    """Return the help that lists every verb with its summary, in groups."""
+    sections: dict[str, dict[str, str]] = {}
+    heading = ""
+    for verb, text in VERBS.items():
+        if verb == "services":
+            sections["Every day (short for `picluster services COMMAND`)"] = COMPOSE_WORDS
+        heading = GROUPS.get(verb, heading)
+        sections.setdefault(heading, {})[verb] = text
+    return "\n\n".join([USAGE, *format_sections(sections)])

@@ -31,8 +31,7 @@ from picluster.agent.commands.observer_session import (
     observe_cluster,
     open_feed,
 )
-from picluster.agent.observation.event_list import EventList
-from picluster.agent.observation.observer import SnapshotFeed
+from picluster.agent.observation.observer import EventList, SnapshotFeed
 from picluster.agent.observation.snapshot_diff import SnapshotDiff
 from picluster.agent.requests import GetOwnNode
 from picluster.core.conditions.cluster import build_status_json
@@ -42,10 +41,9 @@ from picluster.core.console.options import flag, option
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.portable.children import ChildCommand
-from picluster.dashboard.actions import ClusterActions, CommandArguments
+from picluster.dashboard.actions import ClusterActions, CommandArguments, ExitLogs
 from picluster.dashboard.asciicast import Recording
 from picluster.dashboard.commands.status import EXIT_CODES
-from picluster.dashboard.exit_logs import ExitLogs
 from picluster.dashboard.export import render_for_stdout, render_svg
 from picluster.dashboard.live import Source, Wirings
 from picluster.dashboard.live import run as run_dashboard

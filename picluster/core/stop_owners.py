@@ -2,7 +2,7 @@
 
     picluster.services.orders.owned_stop      what a command does
     picluster.agent.hosting.owned_orders      how the agents find out that it has ended
-    picluster.agent.system.stop_locks         the lock files by which its processes show that they still run
+    picluster.agent.system.order_file         the lock files by which its processes show that they still run
 
 The rule that keeps data safe needs no other node: a node starts no service while a process has its work lock, and that lock
 cannot be taken after the stop has ended there.

@@ -32,6 +32,6 @@ a third voter while the other one is silent. It answers every node, so rule 1 do
 two is cut while both reach the gateway, both hold the address. A witness avoids this.
 
 Reading order: `voter`, `ballot`, `claims`, `candidacy`, `lease`, `leaving`, `member`; `ranking`, `succession`,
-`renewal_schedule`, `announcement_schedule`, `handover`, `handover_triggers`, `previous_holder`, `effects` and `event_text`
-as needed. `docs/concepts/failover.md` has more detail.
+`renewal_schedule`, `handover`, `handover_triggers`, `previous_holder`, `effects` and `event_text` as needed.
+`docs/concepts/failover.md` has more detail.
 """

@@ -15,11 +15,10 @@ from picluster.failover.ballot import NEVER_NS, Ballot, SentClaim
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
 from picluster.failover.effects import Emit, Prepare, Probe
-from picluster.failover.holder_wait import HolderWait
 from picluster.failover.lease import Lease
 from picluster.failover.leaving import Leaving
 from picluster.failover.phase import Phase, check_transition
-from picluster.failover.previous_holder import PreviousHolder
+from picluster.failover.previous_holder import HolderWait, PreviousHolder
 from picluster.failover.retry_limits import CLAIM_ROUNDS, FOREIGN_PAUSE_NS, PROBES
 from picluster.failover.voter import Holder
 

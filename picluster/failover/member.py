@@ -118,7 +118,7 @@ class Member:
 
     @property
     def awaits_holders_until_ns(self) -> int:
-        """The latest time until which this node leaves an address to its last holder (see `holder_wait`), or to a voter that
+        """The latest time until which this node leaves an address to its last holder (see `HolderWait`), or to a voter that
         it has yet to discover; 0 if there is no such wait."""
         waits_ns = [candidacy.holder_wait.until_ns for candidacy in self.candidacies.values()]
         if self.configuration.tie_breaker and not self.peers and self.discovery_end_ns != NEVER_NS:

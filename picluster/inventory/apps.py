@@ -17,8 +17,7 @@ from picluster.core.timed_commands import TimedCommand
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.groups import group_of
 from picluster.inventory.images.builds import Build
-from picluster.inventory.images.known_images import find_known_image
-from picluster.inventory.images.late_saving import LateSaving
+from picluster.inventory.images.known_images import LateSaving, find_known_image
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
 

@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import lru_cache
+from functools import lru_cache, reduce
+from operator import getitem
 from typing import Any
 
 from picluster import features
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.inventory import MAX_INVENTORY_BYTES, Configuration, Inventory
+from picluster.core.private_values import Hider, replace_in_section
 from picluster.errors import InventoryError, Mistake
 from picluster.features import load_feature_parts
 from picluster.inventory.addresses import check_old_addresses, check_unique_addresses, read_addresses
@@ -26,10 +28,9 @@ from picluster.inventory.nodes import read_access, read_nodes
 from picluster.inventory.quorum import read_quorum
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import read_system
-from picluster.inventory.toml.hidden_values import hide_variables
 from picluster.inventory.toml.positions import scan_statements
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
-from picluster.inventory.toml.writer import write_section
+from picluster.inventory.toml.writer import format_value, write_section
 from picluster.inventory.value_reader import Findings, Table, check_name
 
 HIGHEST_EPOCH = 2**32 - 1
@@ -146,6 +147,30 @@ def load_with_details(text: str, source: str) -> LoadedInventory:
         return replace(reading, inventory=_read_text(amended, source).inventory, _text=amended)
     except InventoryError as error:  # the owner's file has other lines
         raise InventoryError([replace(mistake, line=None) for mistake in error.mistakes]) from None
+
+
+def hide_variables(text: str, source: str) -> str:
+    """Return the text of a valid inventory without the values of the variables in `[services]`, nor those of a
+    container's `private_settings`. All else keeps its line."""
+    normalized = normalize_toml_text(text)
+    tables = parse_toml(normalized, source)
+    hidden = {
+        "services": {
+            name: replace_in_section(keys, Hider(keys.get("container", {}).get("private_settings", ())))
+            for name, keys in tables.get("services", {}).items()
+        }
+    }
+    if hidden["services"] == tables.get("services", {}):
+        return text
+    for statement in reversed(scan_statements(normalized)):
+        if statement.header is not None and statement.path[0] == "services":
+            value = reduce(getitem, statement.path, hidden)
+            if value != reduce(getitem, statement.path, tables):
+                written = format_value(value, is_one_line=True) + "\n" * normalized.count(
+                    "\n", statement.value, statement.end
+                )
+                normalized = normalized[: statement.value] + written + normalized[statement.end :]
+    return normalized
 
 
 def _read_text(text: str, source: str) -> LoadedInventory:

@@ -16,8 +16,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
 from picluster.core.texts.amounts import join_first_few
 from picluster.inventory.apps import DataFolder, Weight, apps_of, explain_external_volume
-from picluster.inventory.images.known_images import ImageRole, find_known_image
-from picluster.inventory.images.late_saving import LateSaving, find_late_saving_of_service
+from picluster.inventory.images.known_images import ImageRole, LateSaving, find_known_image, find_late_saving_of_service
 
 BEFORE_RESERVATIONS = ", but "
 ALSO = ". Also, "

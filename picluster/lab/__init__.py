@@ -10,7 +10,7 @@
     booted/fresh_pis the same with a `stock_system` on each, without picluster; apt fetches from `apt_repository`
     backend          which of these this machine supports, and how a lab starts and ends
     processes        starts and kills programs; `responder` is the service behind the floating address
-    client           1,000 requests a second to that address, and by `audit_frames` to all machines that would answer
+    client           1,000 requests a second to that address, and by broadcast to all machines that would answer
     client_log       the client's records, and the outages, losses and double answers that follow from them
     demo             the scenes that the demo plays by itself, its report, and its keys
     simulation       the seeded simulator, which needs no kernel

@@ -5,7 +5,7 @@ from the sending of the former until the sending of the latter. Requests are a p
 If the client itself was late with the first or the last of them, that delay is not counted, since there were no requests.
 Without a lost request there is no outage, however late the client was.
 
-Double answers. In each period the auditor sends one question to all machines (`picluster.lab.audit_frames`). A question with
+Double answers. In each period the auditor sends one question to all machines (`picluster.lab.client`). A question with
 answers of two nodes counts as one period of double answers; ARP questions are less frequent, and count for more periods.
 Machines outside the stack count as well, unless a scene brings one (`guests_count`).
 """

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from picluster.core.model.events import Severity
+from picluster.notifications.rules.alert import shorten_to_one_line
 from picluster.notifications.rules.announcer import TEXT_BYTES
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
-from picluster.notifications.rules.wording import shorten_to_one_line
 from picluster.notifications.settings import Kind, Settings
 
 KEY = "versions"

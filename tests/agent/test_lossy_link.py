@@ -6,11 +6,11 @@ from random import Random
 
 import pytest
 
-from picluster.agent.lossy_link import LossyLink
+from picluster.agent.network_checks import LossyLink
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
-from picluster.failover.membership.replay_window import ReplayWindow
+from picluster.failover.membership.peer_link import ReplayWindow
 from tests.agent.support.three_agents import NAMES, ThreeAgents
 from tests.agent.support.workbench import SECOND, inventory
 

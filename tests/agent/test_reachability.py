@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_address
 
-from picluster.agent.reachability import Reachability
+from picluster.agent.network_checks import Reachability
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.inventory import Candidate, FloatingAddress, Role
 from picluster.core.model.messages import Cause, Heartbeat, Held

@@ -9,10 +9,10 @@ import pytest
 import yaml
 from hypothesis import given, settings
 
-from picluster.cards.boot_files import build_boot_files
 from picluster.cards.card import Card, Wifi
 from picluster.cards.cloud_init import APT_DATE_CHECK_FILE
 from picluster.cards.first_boot_kind import Mechanism
+from picluster.cards.flashing.boot_partition import build_boot_files
 from picluster.cards.network_manager import WIFI_PROFILE, render_wifi_profile
 from picluster.errors import ImageError
 from tests.cards.cards import CARD, FIXED, FIXED_IPV6, FULL, TRIXIE, TRIXIE_LINE, UBUNTU, cards

@@ -15,9 +15,9 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
-from picluster.cards.boot_files import build_boot_files
 from picluster.cards.builtin_recipes import read_image_template
 from picluster.cards.first_boot_kind import Mechanism
+from picluster.cards.flashing.boot_partition import build_boot_files
 from picluster.cards.network_manager import render_wifi_profile, render_wired_profile
 from tests.cards.cards import BOOKWORM, BOOKWORM_LINE, FULL, TRIXIE
 from tests.no_reboot import without_permission

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from hypothesis import given, settings
 
-from picluster.cards.boot_files import build_boot_files
 from picluster.cards.card import Card
 from picluster.cards.first_boot_kind import Mechanism
+from picluster.cards.flashing.boot_partition import build_boot_files
 from picluster.cards.network_manager import render_wifi_profile, render_wired_profile
 from tests.cards.cards import BOOKWORM, BOOKWORM_LINE, CARD, FULL, cards
 

@@ -15,9 +15,9 @@ import yaml
 from hypothesis import given, settings
 from jsonschema import Draft4Validator
 
-from picluster.cards.boot_files import build_boot_files
 from picluster.cards.card import Card
 from picluster.cards.first_boot_kind import Mechanism
+from picluster.cards.flashing.boot_partition import build_boot_files
 from tests.cards.cards import CARD, FULL, TRIXIE, UBUNTU, cards
 from tests.own_network import outside
 

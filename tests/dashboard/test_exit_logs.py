@@ -7,7 +7,7 @@ from dataclasses import replace
 from picluster.cli.command_line import parse_line
 from picluster.core.model.services import Exit
 from picluster.core.portable.children import ChildCommand
-from picluster.dashboard.exit_logs import NEEDS_AN_ANSWER, WAITING, ExitLogs
+from picluster.dashboard.actions import NEEDS_AN_ANSWER, WAITING, ExitLogs
 from tests.patience import until
 
 CRASH = Exit(3, at_s=10.0, service="wiki-web", node="pi1")

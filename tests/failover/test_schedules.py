@@ -3,8 +3,8 @@
 import pytest
 
 from picluster.core.model.messages import Cause, Release
-from picluster.failover.announcement_schedule import Announcements
 from picluster.failover.ballot import NEVER_NS, Ballot
+from picluster.failover.lease import Announcements
 from picluster.failover.leaving import ReleaseRepeats
 from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.voter import Holder

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from picluster.errors import LabError
 from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh_lab
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
+from picluster.lab.booted.machine import find_booted_lab_obstacle
 from tests.household import images, news, plan
 from tests.household.home import Home
 from tests.household.judge import judge

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.lights.button import STAGES
-from picluster.lights.pin_header import PHYSICAL
+from picluster.lights.commands.picture import PHYSICAL
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/lights.md").read_text(encoding="utf-8")

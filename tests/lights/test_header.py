@@ -5,7 +5,7 @@ from __future__ import annotations
 from gpiozero.pins.mock import MockFactory
 
 from picluster.lights.boards import Colour, Wiring
-from picluster.lights.pin_header import GROUNDS, PHYSICAL, POWER, draw_pin_header, wires_of
+from picluster.lights.commands.picture import GROUNDS, PHYSICAL, POWER, draw_pin_header, wires_of
 
 
 def test_every_pin_is_where_the_boards_have_it() -> None:

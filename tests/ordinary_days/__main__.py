@@ -27,7 +27,7 @@ import pytest
 from picluster.errors import LabError
 from picluster.lab.booted.fresh_pis import FreshWorld
 from picluster.lab.booted.hardware import PROFILES, Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
+from picluster.lab.booted.machine import find_booted_lab_obstacle
 from picluster.lab.booted.machines import run_world
 from picluster.lab.booted.root_system import ensure_root_system
 from tests.machines.support.image_server import Images

@@ -15,8 +15,7 @@ from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held, Servi
 from picluster.core.model.services import RunMode, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import Health
 from picluster.inventory import load
-from picluster.notifications.rules.absences import Absences
-from picluster.notifications.rules.alert_timers import AlertTimers
+from picluster.notifications.rules.alert_timers import Absences, AlertTimers
 from picluster.notifications.rules.announcer import Announcer, Moment
 from picluster.notifications.rules.ledger import Ledger
 from picluster.notifications.rules.outage_alerts import Outages

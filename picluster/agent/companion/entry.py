@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -15,7 +16,6 @@ from picluster.agent.configuration import NodeSettings
 from picluster.agent.requests import CompanionParts, SensorReadings
 from picluster.agent.system.agent_followers import make_agent_client, read_settings_with_digest, reload_on_change
 from picluster.agent.system.history_file import HistoryFile
-from picluster.agent.system.python_version import describe_changed_python
 from picluster.agent.system.sensors import Sensors
 from picluster.agent.system.sensors.calls import is_synchronised
 from picluster.core.model.vitals import Vitals
@@ -54,6 +54,18 @@ def report_parts(client: AgentClient, digest: str) -> None:
         with suppress(ControlError):
             client.ask(CompanionParts(client.parts.build_status(digest)))
         client.wait(STATUS_PERIOD_S)
+
+
+def describe_changed_python(environment: Path) -> str:
+    """Return the cause and the fix if the virtual environment's interpreter has another version now, or else "".
+
+    The running process cannot tell by its own version, since it may be older than the upgrade.
+    """
+    built = next(environment.glob("lib/python3.*/site-packages/picluster_toolkit-*.dist-info"), None)
+    present = re.fullmatch(r"python(3\.\d+)", (environment / "bin/python3").resolve().name)
+    if built is None or present is None or built.parents[1].name == present[0]:
+        return ""
+    return f"Python has changed from {built.parents[1].name.removeprefix('python')} to {present[1]}. Run: picluster up"
 
 
 def check_software(client: AgentClient) -> None:

@@ -6,35 +6,125 @@ heartbeats of its own, so that they know that it still runs.
 
 from __future__ import annotations
 
+import enum
+import ipaddress
 import select
 import threading
 import time
+from bisect import insort
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from random import Random
 
 from picluster import __version__
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.messenger import Identity, Messenger
-from picluster.agent.observation.event_list import EVENTS_KEPT, EventList
 from picluster.agent.observation.last_takeovers import LastTakeovers
-from picluster.agent.observation.listening import Gap, Listening, Subnets
 from picluster.agent.observation.snapshot_builder import PeerReport, collect_peer_reports, take_snapshot
 from picluster.agent.observation.snapshot_diff import ClusterChange, SnapshotDiff
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.interfaces import Beacon, Clock, Datagrams
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.messages import Heartbeat
-from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.snapshot import ClusterSnapshot, EventView
 from picluster.errors import PiclusterError
+from picluster.failover.membership.peer_link import PeerLink
 from picluster.failover.wire import Keyring
 
+SLEEP_NS = 5 * NS_PER_S
+"""A turn that is this late counts as sleep."""
+REJOIN_NS = 10 * NS_PER_S
+"""How long silence means nothing after a gap: Wi-Fi has to associate, and the agents have to find the observer again."""
+QUIET_HEARTBEATS = 2
+"""The network is checked after so many intervals without any heartbeat. That is before a holder or a node is missed."""
+
+Subnets = Collection[ipaddress.IPv4Network | ipaddress.IPv6Network]
+EVENTS_KEPT = 100
 SNAPSHOT_INTERVAL_S = 0.1
 """Interval of a feed's snapshots."""
 RELOAD_INTERVAL_S = 1.0
 ARRIVAL_NS = 3_000_000_000
 """How long after joining an observer does not report what it finds as new events."""
+
+
+class Gap(enum.Enum):
+    """Why nothing is known of the cluster."""
+
+    NO_NETWORK = "This computer has no network."
+    OTHER_NETWORK = "This computer is no longer on the Pis' network."
+    HAS_SLEPT = "This computer was asleep. Waiting for heartbeats."
+    HAS_RETURNED = "This computer is back on the network. Waiting for heartbeats."
+
+
+class Listening:
+    """Tells silent nodes from an observer that cannot hear them, because its computer has slept or has no network."""
+
+    def __init__(self, now_ns: int, list_subnets: Callable[[], Subnets] | None) -> None:
+        """`list_subnets` returns those to which this computer is connected. It is None where datagrams need no network."""
+        self.since_ns = now_ns
+        self.gap: Gap | None = None
+        self.gap_end_ns = 0
+        """Heartbeats up to this time are from before the last gap, or have waited in the socket."""
+        self._list_subnets = list_subnets
+        self._reviewed_ns = now_ns
+        self._check_due_ns = now_ns + NS_PER_S
+        self._home: Subnets | None = None
+        """The subnets in which nodes were heard."""
+
+    def review(self, now_ns: int, heartbeat_ns: int, links: Collection[PeerLink]) -> None:
+        if now_ns - self._reviewed_ns > heartbeat_ns + SLEEP_NS:
+            self.gap = Gap.HAS_SLEPT
+            self.gap_end_ns = now_ns + heartbeat_ns
+        self._reviewed_ns = now_ns
+        if self.gap:
+            self.since_ns = now_ns
+        recent_ns = max(self.gap_end_ns, now_ns - QUIET_HEARTBEATS * heartbeat_ns)
+        if heard := [link for link in links if link.heartbeat is not None and link.heartbeat_ns > recent_ns]:
+            if self.gap or self._home is None:
+                self._note_home(heard)
+            self.gap = None
+        elif now_ns >= self._check_due_ns:
+            self._check_due_ns = now_ns + heartbeat_ns // 2
+            self._explain_silence(now_ns)
+
+    def _read_subnets(self) -> Subnets | None:
+        try:
+            return self._list_subnets() if self._list_subnets else None
+        except OSError:  # the beacon reports that
+            return None
+
+    def _note_home(self, heard: Collection[PeerLink]) -> None:
+        hosts = [ipaddress.ip_address(link.public_endpoint.host) for link in heard if link.public_endpoint]
+        self._home = [subnet for subnet in self._read_subnets() or () if any(host in subnet for host in hosts)]
+
+    def _explain_silence(self, now_ns: int) -> None:
+        subnets = self._read_subnets()
+        if subnets is not None and (not subnets or (self._home and set(subnets).isdisjoint(self._home))):
+            self.gap = Gap.OTHER_NETWORK if subnets else Gap.NO_NETWORK
+            self.gap_end_ns = now_ns
+        elif now_ns >= self.gap_end_ns + REJOIN_NS:
+            self.gap = None
+        elif self.gap in (Gap.NO_NETWORK, Gap.OTHER_NETWORK):
+            self.gap = Gap.HAS_RETURNED
+
+
+class EventList:
+    """The latest changes of a cluster, in the order in which they happened, not in which they were noticed."""
+
+    def __init__(self) -> None:
+        self._events: list[tuple[float, EventView]] = []
+
+    def add(self, changes: Iterable[ClusterChange], wall_s: float) -> tuple[EventView, ...]:
+        """Add the changes that were noticed at this Unix time, and return all that are kept, with local times."""
+        for change in changes:
+            at_s = wall_s - change.ago_s
+            clock = time.strftime("%H:%M:%S", time.localtime(at_s))
+            event = EventView(f"{clock}.{int(at_s * 10) % 10}", change.severity, change.text)
+            insort(self._events, (at_s, event), key=lambda entry: entry[0])
+        del self._events[:-EVENTS_KEPT]
+        return tuple(event for _, event in self._events)
 
 
 @frozen_dataclass

@@ -1,4 +1,4 @@
-"""Finds the containers of a Compose file that save late (`picluster.inventory.images.late_saving`)."""
+"""Finds the containers of a Compose file that save late (`picluster.inventory.images.known_images`)."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.core.frozen import replace
 from picluster.core.model.containers import is_within
-from picluster.inventory.images.known_images import find_known_image
-from picluster.inventory.images.late_saving import LateSaving, ProgramSettings, find_late_saving
+from picluster.inventory.images.known_images import LateSaving, ProgramSettings, find_known_image, find_late_saving
 
 CACHE_USERS = ("authentik", "nextcloud", "paperless-ngx")
 """Known images that keep only caches, locks and queued tasks in Redis."""

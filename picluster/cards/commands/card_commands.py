@@ -10,13 +10,12 @@ from pathlib import Path
 
 from picluster.cards.commands.card_secrets import ClusterCards
 from picluster.cards.commands.disk_choice import DiskChooser, DiskSettings
-from picluster.cards.commands.flash_report import flash_and_report, show_flash_plan
+from picluster.cards.commands.flash_report import describe_imager_steps, flash_and_report, show_flash_plan
 from picluster.cards.commands.image_choice import ImageSettings, choose_image_name, obtain_image, resolve_image_name
 from picluster.cards.first_boot_kind import detect_mechanism
+from picluster.cards.flashing.boot_partition import verify_boot_files
 from picluster.cards.flashing.card_writer import CardJob
 from picluster.cards.flashing.ports import BootPartitionFiles
-from picluster.cards.flashing.verify import verify_boot_files
-from picluster.cards.imager_steps import describe_imager_steps
 from picluster.cards.partition_table import locate_boot_partition
 from picluster.cards.recipe import Recipe
 from picluster.cards.system.fat import BootFat

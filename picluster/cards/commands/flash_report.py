@@ -20,6 +20,7 @@ from picluster.core.model.readable_sizes import format_elapsed_time, format_tran
 from picluster.provision.commands.console import LogWatcher, QuietWatcher, choose_watcher
 from picluster.provision.nodes.progress import Progress, ProgressKind
 
+IMAGER_URL = "https://www.raspberrypi.com/software/"
 PERCENT_STEP = 10
 """Progress is printed in steps of this many percent if there is no terminal."""
 
@@ -146,3 +147,17 @@ def _describe_unbootable_card(outcome: Outcome, place: str) -> str:
     if outcome.ok or not outcome.touched or not Path(place).is_block_device():
         return ""
     return f". {place} now has no partition table and will not boot until it is flashed again"
+
+
+def describe_imager_steps(node: str, file: str) -> list[str]:
+    """Return numbered instructions for writing a node's image file to its card with Raspberry Pi Imager."""
+    steps = (
+        f"Insert the card for {node} into this computer and start Raspberry Pi Imager ({IMAGER_URL}).",
+        "Device: choose the model of the Pi.",
+        f'Operating system: choose "Use custom", at the end of the list, and open {file}',
+        "Storage: choose the card. Check its size, because all data on it will be lost.",
+        "If Imager offers customisation, skip it: the image already has its name, user and keys.",
+        "Click Write. If the computer then offers to format or initialise the card, decline.",
+        f"Put the card into {node} and turn it on.",
+    )
+    return [f"The card for {node}:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1))]

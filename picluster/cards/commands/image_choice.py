@@ -15,9 +15,9 @@ from pathlib import Path
 from picluster.cards.builtin_recipes import load_image_recipes
 from picluster.cards.catalogue import check_address, is_plain_http
 from picluster.cards.first_boot_kind import Mechanism, detect_mechanism
+from picluster.cards.flashing.card_progress import Gauge, Progress
 from picluster.cards.flashing.fetch import DOWNLOADING, FetchedImage, ImageFetcher
-from picluster.cards.flashing.fetch_progress import Gauge, Progress
-from picluster.cards.flashing.source import Image
+from picluster.cards.flashing.stream import Image
 from picluster.cards.recipe import BOARDS, OFFICIAL_LIST_URL, Recipe, parse_recipe
 from picluster.cards.system.decompression import examine_image_file
 from picluster.cards.system.downloads import Web

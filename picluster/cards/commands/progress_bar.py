@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from rich.console import Console
 
-from picluster.cards.flashing.fetch_progress import Gauge
+from picluster.cards.flashing.card_progress import Gauge
 from picluster.core.console.canvas import Frame, Line, Piece
 from picluster.core.console.live_lines import LiveProgressLines
 from picluster.core.console.palette import FILLING, QUIET, STRONG

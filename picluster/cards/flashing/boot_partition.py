@@ -6,17 +6,36 @@ changes nothing, and an image of another node becomes entirely this node's.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
-from picluster.cards.boot_files import FILES_TO_READ, build_boot_files
-from picluster.cards.card import BootFile, Card
-from picluster.cards.first_boot_kind import Mechanism
+from picluster.cards.card import INSTANCE_ID, BootFile, Card
+from picluster.cards.cloud_init import build_cloud_init_files
+from picluster.cards.first_boot_kind import DETECTION_FILES, META_DATA, Mechanism
+from picluster.cards.first_run import build_first_run_files
 from picluster.cards.flashing.ports import BootPartitionFiles
 from picluster.errors import ImageError
 
+FILES_TO_READ = DETECTION_FILES
+"""Files of the boot partition to read beforehand, if they exist: to detect the mechanism, and to edit them."""
 Confirm = Callable[[Mapping[str, bytes]], Mechanism]
 """A function that tells the mechanism from boot files: `picluster.cards.first_boot_kind.detect_mechanism`, or a recipe's
 `confirm`."""
+INSTANCE = re.compile(rf"^instance-id: *[\"']?({INSTANCE_ID.pattern})[\"']?\s*$", re.MULTILINE)
+
+
+def build_boot_files(mechanism: Mechanism, card: Card, existing: Mapping[str, bytes]) -> tuple[BootFile, ...]:
+    """Return all files that put a node's settings on the boot partition, in the order in which to write them.
+
+    `config.txt` is not changed: the firmware's settings are the image's own.
+
+    `existing` has the files of `FILES_TO_READ` that exist, by path. Files that were edited before give the same
+    result. Raises ImageError if the card's settings cannot be written.
+    """
+    if mechanism is Mechanism.SYSTEMD:
+        return build_first_run_files(card, existing)
+    return build_cloud_init_files(mechanism, card, existing)
 
 
 def customise_boot_partition(files: BootPartitionFiles, card: Card, confirm: Confirm) -> tuple[BootFile, ...]:
@@ -76,3 +95,18 @@ def _quote_line(lines: Sequence[bytes], line_index: int) -> str:
     """Return one line in quotes, shortened and safe to print, or `nothing` if it is empty or missing."""
     text = lines[line_index].decode(errors="replace") if line_index < len(lines) else ""
     return f"“{''.join(character for character in text if character.isprintable())[:120]}”" if text else "nothing"
+
+
+def verify_boot_files(files: BootPartitionFiles, card: Card, confirm: Confirm) -> list[str]:
+    """Return a line for each boot file that differs from what this node's card should have, apart from the instance
+    ID.
+
+    Each flash makes a new instance id, so the id is read from the card. The first boot removes secrets from the card
+    and changes the command line, so verify a card before it boots.
+
+    Raises ImageError if the partition is not that of a card for a Pi.
+    """
+    meta_data = (files.read(META_DATA) or b"").decode(errors="replace")
+    if match := INSTANCE.search(meta_data):
+        card = replace(card, instance_id=match[1])
+    return describe_boot_differences(files, build_expected_files(files, card, confirm))

@@ -19,8 +19,8 @@ from typing import BinaryIO, Protocol
 
 from picluster.cards.cache_metadata import CacheRecord
 from picluster.cards.catalogue import LARGEST_LIST, Release, find_newest_release, parse_image_list
-from picluster.cards.flashing.fetch_progress import Emit, Progress
-from picluster.cards.flashing.source import Container, Examine, Image
+from picluster.cards.flashing.card_progress import Emit, Progress
+from picluster.cards.flashing.stream import Container, Examine, Image
 from picluster.cards.recipe import OFFICIAL_LIST_URL, Recipe
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size

@@ -18,8 +18,7 @@ from picluster.cards.flashing.boot_partition import Confirm
 from picluster.cards.flashing.card_progress import CardState, RateMeter
 from picluster.cards.flashing.card_writer import CardJob, CardWriter, SharedImage, StoppedError
 from picluster.cards.flashing.ports import OpenPartition
-from picluster.cards.flashing.source import Source
-from picluster.cards.flashing.stream import BLOCK, BlockPool, Digests, fill_block
+from picluster.cards.flashing.stream import BLOCK, BlockPool, Digests, Source, fill_block
 from picluster.cards.partition_table import SECTOR, locate_boot_partition
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError

@@ -20,9 +20,8 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.dashboard.panels import nodes
-from picluster.dashboard.panels.columns import VERDICT_STYLES, choose_card_writes_style, describe_role
+from picluster.dashboard.panels.columns import VERDICT_STYLES, NodeRow, choose_card_writes_style, describe_role
 from picluster.dashboard.panels.graphs import LABEL_CELLS, LEAST_GRAPH_CELLS, describe_time_span, draw_labelled_graph
-from picluster.dashboard.panels.node_rows import NodeRow
 from picluster.dashboard.wording import name_service, name_services_in
 from picluster.lights.lamp_glyphs import name_state, word_style
 

@@ -14,9 +14,8 @@ from picluster.core.vitals import Rating, judge
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.core.vitals.verdicts import ESSENTIAL
 from picluster.dashboard.panels import events
-from picluster.dashboard.panels.columns import VERDICT_STYLES
+from picluster.dashboard.panels.columns import VERDICT_STYLES, NodeRow, build_node_rows
 from picluster.dashboard.panels.graphs import LEAST_GRAPH_CELLS, describe_time_span, draw_graph
-from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows
 from picluster.lights.lamp_glyphs import draw_state_lamp, name_state, word_style
 
 TERM_CELLS = 14

@@ -8,7 +8,7 @@ from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, QuorumView
 from picluster.core.texts.amounts import spell_count
-from picluster.dashboard.summary_sentence import describe_reserve
+from picluster.dashboard.wording import describe_reserve
 
 LINES = 4
 

@@ -39,9 +39,9 @@ from picluster.discovery.scan.matching import (
     classify_hosts,
     drop_floating_addresses,
     find_missing_board_settings,
+    suggest_next_commands,
 )
 from picluster.discovery.scan.mdns_diagnosis import diagnose_mdns
-from picluster.discovery.scan.next_commands import suggest_next_commands
 from picluster.discovery.scan.text import ScanResult, describe_machine_change, machine_as_json
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryWord, find_inventory, inventory_option

@@ -2,6 +2,6 @@
 
 A short lease makes takeovers quick, but also moves an address without need whenever a renewal comes too late. So the
 question is how often renewals are late, or lost. `picluster.agent.latency_probe` measures the voters' answers; this package
-is pure. Reading order: `measurement` (the measured values), `tail_estimate` (how often longer delays are to be expected),
-`advice` (the recommended lease), `text` (the report). `docs/guides/tune.md` says how to use it, and what it assumes.
+is pure. Reading order: `measurement` (the measured values), `advice` (how often longer delays are to be expected, and the
+recommended lease), `text` (the report). `docs/guides/tune.md` says how to use it, and what it assumes.
 """

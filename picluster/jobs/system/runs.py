@@ -13,10 +13,9 @@ from typing import IO
 from picluster.core.frozen import frozen_dataclass
 from picluster.jobs.file_names import find_file_arguments, local_path, name_in_folder
 from picluster.jobs.remote.runner import write_all
-from picluster.jobs.system.connection import Attempt, LostError, UnreadableInputError
+from picluster.jobs.system.connection import Attempt, LostError, Results, UnreadableInputError
 from picluster.jobs.system.finished_pieces import FinishedPiece, Record
 from picluster.jobs.system.node_pool import Member, NodePool, NoNodeError
-from picluster.jobs.system.results import Results
 
 FAILED_EXIT_CODE = 125
 """The exit code of a piece that could not run anywhere."""

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from picluster.core.system.network.namespaces import call_libc
 from picluster.errors import LabError
+from picluster.volumes.system.transfers.card_share import SHORT_QUEUE, USUAL_QUEUE
 
 CARD_BYTES = 32 << 30
 BLOCK_BYTES = 4096
@@ -144,3 +145,16 @@ def _await_release(device: str) -> bool:
             return True
         time.sleep(0.01)
     return False
+
+
+def reset_loop_queues(devices: Path = Path("/sys/block")) -> None:
+    """Restore the usual queue settings of loop devices that Pis have shortened.
+
+    Only unused devices are changed, so other labs keep their limits.
+    """
+    for device in devices.glob("loop*"):
+        with suppress(OSError):  # the device is gone, or /sys is read-only and no Pi could change it
+            for name, short_value in SHORT_QUEUE.items():
+                setting = device / "queue" / name
+                if int(setting.read_bytes()) == short_value and not (device / "loop").exists():
+                    setting.write_text(str(USUAL_QUEUE[name]), encoding="ascii")

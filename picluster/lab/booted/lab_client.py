@@ -15,9 +15,8 @@ from picluster.agent.system.control import ask
 from picluster.errors import ControlError, LabError
 from picluster.lab.booted import control_groups
 from picluster.lab.booted.hardware import DEFAULT_HARDWARE, Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
 from picluster.lab.booted.lab_daemon import RUN_DIR
-from picluster.lab.booted.machine import build_nsenter_prefix, is_init_process
+from picluster.lab.booted.machine import build_nsenter_prefix, find_booted_lab_obstacle, is_init_process
 from picluster.lab.booted.machines import CONTROLLER
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import HEALTHY_STATES

@@ -26,12 +26,10 @@ from picluster.core.system.network.namespaces import mount_memory, run_isolated
 from picluster.errors import ControlError, LabError
 from picluster.lab.backend import mount_memory_directory
 from picluster.lab.booted import control_groups, disk, root_system
-from picluster.lab.booted.card_storage import CardStorage
+from picluster.lab.booted.card_storage import CardStorage, reset_loop_queues
 from picluster.lab.booted.control_groups import UNLIMITED, ControlGroup
 from picluster.lab.booted.hardware import DEFAULT_HARDWARE, SLOW_BYTES_PER_S, Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
-from picluster.lab.booted.loop_queues import reset_loop_queues
-from picluster.lab.booted.machine import REBOOT_EXIT_CODE, Machine
+from picluster.lab.booted.machine import REBOOT_EXIT_CODE, Machine, find_booted_lab_obstacle
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
 from picluster.lab.namespaces import NamespaceWorld
 

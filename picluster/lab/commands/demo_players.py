@@ -24,8 +24,7 @@ from picluster.errors import KernelError, LabError, PiclusterError
 from picluster.lab.backend import ModeChoice
 from picluster.lab.demo import report as demo_report
 from picluster.lab.demo.keys import DemoOperator
-from picluster.lab.demo.script import SCENES, Director, Scene, SceneResult
-from picluster.lab.demo.work import spread_work
+from picluster.lab.demo.script import SCENES, Director, Scene, SceneResult, spread_work
 from picluster.lab.fake_sensors import send_sensor_readings
 from picluster.lab.sample_service import order_crash, read_runs
 from picluster.lab.world import World

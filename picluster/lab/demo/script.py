@@ -17,16 +17,22 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import closing, suppress
 from dataclasses import replace
 
+from picluster.agent.requests import Move
+from picluster.agent.system.control import ask
+from picluster.core.conditions.workloads import list_workloads
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.snapshot import NodeState
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.errors import ControlError, LabError
 from picluster.failover.lease_term import LONGEST_NS
 from picluster.lab import sample_service
 from picluster.lab.client_log import PERIOD_NS, RATE, Outage
-from picluster.lab.world import Fault, World
+from picluster.lab.world import ANSWER_TIMEOUT_S, Fault, World
 
+MOST_ROUNDS = 3
+ROUND_S = 10.0
 START_TIMEOUT_S = 60.0
 """Agents start within a second or two, but a busy machine has taken 14."""
 TAKEOVER_TIMEOUT_S = 5.0
@@ -292,3 +298,35 @@ def judge_scene(
     return SceneResult(
         scene.name, title, previous_holder, outage.after, outage.outage_ms, outage.lost, outage.requests, double_ms, failure
     )
+
+
+def plan_spreading(snapshot: ClusterSnapshot) -> list[tuple[str, Move]]:
+    """Return the requests that give idle Pis an address from those that have several, each with the Pi to ask.
+
+    A Pi keeps the first of its addresses, so `web` stays, and the client notices nothing.
+    """
+    holders = [floating.holder for floating in snapshot.addresses]
+    surplus = [floating for index, floating in enumerate(snapshot.addresses) if floating.holder in holders[:index]]
+    idle = [node.name for node in snapshot.nodes if node.name not in holders]
+    return [
+        (floating.holder, Move(floating.name, to)) for floating, to in zip(surplus, idle, strict=False) if floating.holder
+    ]
+
+
+def spread_work(world: World, wait: Callable[[Callable[[], bool], float], bool]) -> None:
+    """Move addresses until no Pi is idle while another has several. A very busy computer may leave some where they are.
+
+    `wait` waits for a condition, for at most so many seconds.
+    """
+    with closing(world.observe()) as feed:
+
+        def is_running() -> bool:
+            return all(workload.is_running for workload in list_workloads(feed.latest()))
+
+        for _ in range(MOST_ROUNDS):
+            wait(is_running, ROUND_S)
+            for holder, request in plan_spreading(feed.latest()):
+                with suppress(ControlError):  # the next round asks again
+                    ask(world.run_dir(holder), request, timeout_s=ANSWER_TIMEOUT_S)
+            if wait(lambda: is_running() and not plan_spreading(feed.latest()), ROUND_S):
+                return

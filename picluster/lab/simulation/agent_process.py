@@ -20,8 +20,7 @@ from picluster.core.model.inventory import Configuration
 from picluster.failover.effects import Effect, LetGo
 from picluster.failover.member import Member
 from picluster.failover.voter import RememberedTerm
-from picluster.lab.simulation.effect_runner import EffectRunner, Host
-from picluster.lab.simulation.peer_views import PeerViews
+from picluster.lab.simulation.effect_runner import EffectRunner, Host, PeerViews
 from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
 from picluster.lab.simulation.timeline import NEVER_NS, describe_value
 

@@ -6,7 +6,7 @@ frozen or gone. Only a power cut closes every gate at once.
 
 from __future__ import annotations
 
-from picluster.lab.simulation.clock import DriftingClock
+from picluster.lab.simulation.timeline import DriftingClock
 
 
 class Kernel:

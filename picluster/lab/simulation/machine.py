@@ -13,10 +13,10 @@ from picluster.failover.effects import Effect
 from picluster.failover.member import Member
 from picluster.failover.voter import RememberedTerm, quarantine_ns
 from picluster.lab.simulation.agent_process import Process
-from picluster.lab.simulation.clock import DriftingClock, draw_rate
 from picluster.lab.simulation.kernel import Kernel
 from picluster.lab.simulation.services import Executor
 from picluster.lab.simulation.surroundings import Packet, Surroundings
+from picluster.lab.simulation.timeline import DriftingClock, draw_rate
 
 
 class Machine:

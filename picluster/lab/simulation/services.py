@@ -13,9 +13,8 @@ from random import Random
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.executor_messages import Extend, Hold, Leave, Left, Request, ServiceLease, Task
 from picluster.core.model.inventory import Configuration
-from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.safety_checker import Oracle
-from picluster.lab.simulation.timeline import NEVER_NS, Timeline, describe_value
+from picluster.lab.simulation.timeline import NEVER_NS, DriftingClock, Timeline, describe_value
 from picluster.services.rules.effects import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Thaw
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.unit_view import UnitView

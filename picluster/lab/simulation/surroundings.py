@@ -8,12 +8,64 @@ from dataclasses import dataclass, field
 from random import Random
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.messages import Claim, FencingMessage, Grant, LeaseMessage
+from picluster.core.model.messages import Claim, FencingMessage, Grant, LeaseMessage, Refusal, Release
+from picluster.core.model.timing import grant_length_ns
+from picluster.failover.effects import Effect, Send
+from picluster.failover.member import Member
+from picluster.failover.voter import Holder
 from picluster.lab.simulation.network import Network
-from picluster.lab.simulation.safety_checker import Oracle
-from picluster.lab.simulation.timeline import Journal, Timeline
-from picluster.lab.simulation.witnessed_member import Witnessed
+from picluster.lab.simulation.safety_checker import Oracle, Promise
+from picluster.lab.simulation.timeline import NEVER_NS, DriftingClock, Journal, Timeline
 from picluster.services.rules.lifecycle import ServiceLifecycle
+
+
+class Witnessed(Member):
+    """A member that reports its grants and releases to the safety checker. Call `report_to` before anything else.
+
+    Votes for the node itself are never sent as datagrams, and so are reported here as well.
+    """
+
+    def report_to(self, oracle: Oracle, timeline: Timeline, clock: DriftingClock) -> None:
+        self._oracle = oracle
+        self._timeline = timeline
+        self._clock = clock
+
+    def receive(self, now_ns: int, sender: str, incarnation: int, message: LeaseMessage | FencingMessage) -> list[Effect]:
+        """Handle a message as `Member` does, and report a resulting grant or a release to the safety checker. `incarnation`
+        identifies the run of the agent on the node `sender`."""
+        effects = super().receive(now_ns, sender, incarnation, message)
+        claimant = Holder(sender, incarnation)
+        if isinstance(message, Release):
+            self._report_release(claimant, message.address, message.number)
+        elif isinstance(message, Claim) and not message.ask:
+            answers = (effect.message for effect in effects if isinstance(effect, Send))
+            if any(isinstance(answer, Grant) and answer.number == message.number for answer in answers):
+                self._report_grant(now_ns, claimant, message)
+        return effects
+
+    def vote_on_own_claim(self, now_ns: int, claim: Claim) -> Grant | Refusal | None:
+        """Vote on this node's own claim as `Member` does, and report a grant to the safety checker."""
+        answer = super().vote_on_own_claim(now_ns, claim)
+        if isinstance(answer, Grant) and not answer.ask:
+            self._report_grant(now_ns, self.me, claim)
+        return answer
+
+    def forget_dead_holder(self, now_ns: int, holder: Holder) -> None:
+        """Delete all grants to this run of a node, and report them to the safety checker as released."""
+        super().forget_dead_holder(now_ns, holder)
+        for floating in self.configuration.addresses:
+            self._report_release(holder, floating.name, NEVER_NS)
+
+    def _report_grant(self, local_ns: int, holder: Holder, claim: Claim) -> None:
+        """Report a grant to the safety checker. By the rule, it lasts from the claim's receipt for its term and the margin.
+        `local_ns` is that receipt on this machine's clock."""
+        until_ns = self._clock.true_ns(local_ns + grant_length_ns(claim.term_us * 1_000))
+        promise = Promise(holder.node, holder.incarnation, claim.number, until_ns)
+        self._oracle.record_grant(self._timeline.now_ns, self.me.node, claim.address, promise)
+
+    def _report_release(self, holder: Holder, address: str, number: int) -> None:
+        """Tell the safety checker that this voter has dropped the holder's claims up to `number`."""
+        self._oracle.record_release(self._timeline.now_ns, self.me.node, address, holder.node, holder.incarnation, number)
 
 
 @frozen_dataclass

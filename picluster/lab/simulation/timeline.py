@@ -1,11 +1,17 @@
-"""True time: a heap of scheduled events, and the journal, a transcript for users."""
+"""Time in a simulation: true time with its scheduled events, the machines' drifting clocks, and the transcript."""
 
 from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable
+from random import Random
 from typing import Any
 
+from picluster.core.model.timing import DRIFT_RATIO
+
+BILLION = 1_000_000_000
+HALF_MARGIN = round(DRIFT_RATIO / (2 + DRIFT_RATIO) * BILLION) - 10
+"""How far one clock is off, at most, in billionths: (1 + h) / (1 - h) stays below 1 + DRIFT_RATIO."""
 NEVER_NS = 1 << 62
 COUNTER_BITS = (1 << 32) - 1
 """The part of a claim's number that counts; the rest tells incarnations apart."""
@@ -45,6 +51,44 @@ class Timeline:
             if stop():
                 return
         self.now_ns = max(self.now_ns, true_ns)
+
+
+def draw_rate(chance: Random) -> int:
+    """Return a random clock rate, in local nanoseconds per true second.
+
+    It mostly has the largest deviation allowed, at which the rules have no reserve.
+    """
+    if chance.random() < 0.8:
+        return BILLION + chance.choice((-HALF_MARGIN, HALF_MARGIN))
+    return BILLION + chance.randint(-HALF_MARGIN, HALF_MARGIN)
+
+
+class DriftingClock:
+    """A machine's clock: it starts at zero when the machine is switched on, and runs slightly too fast or too slow.
+
+    The failover rules require that two clocks differ by at most the drift margin. So each deviates by at most half of
+    it, and slightly less, since the deviations multiply.
+
+    It stands for CLOCK_BOOTTIME in one boot.
+    """
+
+    __slots__ = ("_rate", "_started_ns")
+
+    def __init__(self, started_ns: int, rate: int) -> None:
+        """Start the clock at the true time of power-on, which is negative if that was before the simulation began.
+
+        `rate` is in local nanoseconds per true second.
+        """
+        self._started_ns = started_ns
+        self._rate = rate
+
+    def local_ns(self, true_ns: int) -> int:
+        """Return what the clock shows at this true time."""
+        return (true_ns - self._started_ns) * self._rate // BILLION
+
+    def true_ns(self, local_ns: int) -> int:
+        """Return the first true nanosecond at which the clock shows at least `local_ns`."""
+        return self._started_ns - (-local_ns * BILLION // self._rate)
 
 
 class Journal:

@@ -18,17 +18,14 @@ from typing import cast
 from picluster.core.frozen import frozen_dataclass
 from picluster.failover.member import Member
 from picluster.lab.simulation.fault_plan import KINDS, Plan, draw_plan
-from picluster.lab.simulation.faults import Faults
-from picluster.lab.simulation.lost_majority import NOT_WITH_RECOVERY, LostMajority
+from picluster.lab.simulation.faults import Faults, Outlets
 from picluster.lab.simulation.machine import Machine
 from picluster.lab.simulation.network import Network
-from picluster.lab.simulation.outlets import Outlets
-from picluster.lab.simulation.reconfiguration import Controller
+from picluster.lab.simulation.reconfiguration import NOT_WITH_RECOVERY, Controller, LostMajority
 from picluster.lab.simulation.recovery_check import RecoveryCheck
 from picluster.lab.simulation.safety_checker import Oracle, Violation
-from picluster.lab.simulation.surroundings import Surroundings
+from picluster.lab.simulation.surroundings import Surroundings, Witnessed
 from picluster.lab.simulation.timeline import Journal, Timeline
-from picluster.lab.simulation.witnessed_member import Witnessed
 from picluster.services.rules.lifecycle import ServiceLifecycle
 
 

@@ -27,8 +27,7 @@ from picluster.inventory.commands.inventory_option import find_inventory, invent
 from picluster.inventory.files import read_inventory
 from picluster.lights.boards import BOARDS, Wiring, wiring_of
 from picluster.lights.button import STAGES
-from picluster.lights.commands.picture import draw_boards, print_boards
-from picluster.lights.pin_header import draw_pin_header, wires_of
+from picluster.lights.commands.picture import draw_boards, draw_pin_header, print_boards, wires_of
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN
 
 REDRAW_S = 0.125

@@ -28,8 +28,7 @@ from picluster.failover.system.boot_state import read_kernel_boot_id
 from picluster.notifications import new_versions
 from picluster.notifications.daemon.state_writer import StateWriter
 from picluster.notifications.rules.notifier import INCIDENTS, Notifier, Start, is_incident
-from picluster.notifications.rules.peers import TICK_S
-from picluster.notifications.rules.reports import decode_sealed_report, encode_sealed_report, notifier_port_of
+from picluster.notifications.rules.reports import TICK_S, decode_sealed_report, encode_sealed_report, notifier_port_of
 from picluster.notifications.rules.sender_choice import Attempt
 from picluster.notifications.settings import Settings, read_settings
 from picluster.notifications.status import build_notifier_status

@@ -1,4 +1,6 @@
-"""Tracks how long each alert has lasted. Every notifier does this, so that a new leader does not begin to wait anew."""
+"""Tracks how long each alert has lasted, and which absences of nodes are planned. Every notifier does this, so that a new
+leader does not begin to wait anew.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +10,12 @@ from functools import partial
 
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import Severity
-from picluster.notifications.rules.absences import BOOT_S
-from picluster.notifications.rules.alert import Alert, Topic, topic_of
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
+from picluster.core.texts.maintenance import FORGOTTEN_S
+from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic, topic_of
 
+BOOT_S = 180.0
+"""How much later than this node another one may boot."""
 FLAPPING_WITHIN_S = 3_600.0
 DROPOUTS = 6
 """The number of a node's absences within `FLAPPING_WITHIN_S` that is a fault, even if each is too short for a message."""
@@ -18,6 +23,52 @@ DROPOUT_S = 1.5
 """The shortest silence that counts as an absence. A shorter one may be a busy moment."""
 LATE_S = 20.0
 """A problem that ends while its message is held back is still told within this time."""
+
+
+def is_alive(node: NodeView) -> bool:
+    """Return whether the node's agent currently reports an uptime."""
+    return node.uptime_s is not None
+
+
+def absent_nodes(snapshot: ClusterSnapshot) -> list[NodeView]:
+    """Return the nodes that have left, or from which no living node receives anything."""
+    heard_names = {
+        other.name
+        for node in snapshot.nodes
+        for other, loss in zip(snapshot.nodes, node.hears, strict=False)
+        if loss is not None
+    }
+    return [
+        node for node in snapshot.nodes if node.state is NodeState.LEFT or not (is_alive(node) or node.name in heard_names)
+    ]
+
+
+class Absences:
+    """Distinguishes planned absences of nodes from faults. A snapshot alone cannot, since it says nothing of a node
+    that is gone.
+    """
+
+    def __init__(self, known: Iterable[str] = ()) -> None:
+        self.known = set(known)
+        """The nodes that were ever alive. Others are still being set up."""
+        self._excused_s: dict[str, float] = {}
+
+    def observe(self, snapshot: ClusterSnapshot, stopped: Collection[str]) -> None:
+        """Record from the snapshot which nodes are alive, and which may be absent because of maintenance or a clean stop. A
+        living node is added to `known`, and loses its excuse unless it is in maintenance.
+
+        `stopped` are the nodes whose notifier has announced its stop, in case the agent's last heartbeat gets lost.
+        """
+        for node in snapshot.nodes:
+            if is_alive(node):
+                self.known.add(node.name)
+                self._excused_s[node.name] = 0.0 if node.maintenance_s is None else FORGOTTEN_S
+            elif node.state is NodeState.LEFT or node.name in stopped:
+                self._excused_s[node.name] = max(self.excused_s(node.name), PLANNED_S)
+
+    def excused_s(self, node: str) -> float:
+        """Return how many seconds the node may be absent before the owner is told; 0 if it vanished without notice."""
+        return self._excused_s.get(node, BOOT_S if node in self.known else PLANNED_S)
 
 
 @frozen_dataclass

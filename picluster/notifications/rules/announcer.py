@@ -2,6 +2,8 @@
 
 Problems with one cause share a message and its end: a node with the services that it took down, or the backups of one night.
 A problem that keeps coming back is told once more as flapping, and then not until it has been gone for `STABLE_S`.
+
+A lost majority often cannot be told until it is back, as when the switch was off. The owner then gets one message.
 """
 
 from __future__ import annotations
@@ -12,12 +14,13 @@ from collections.abc import Sequence
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import Severity
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.notifications.rules.absences import BOOT_S
-from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
-from picluster.notifications.rules.alert_timers import FLAPPING_WITHIN_S, AlertTimers, TimedAlert
+from picluster.notifications.rules.alert import Alert, Topic, join_sentences, shorten_to_one_line, subject_of, topic_of
+from picluster.notifications.rules.alert_timers import BOOT_S, FLAPPING_WITHIN_S, AlertTimers, TimedAlert
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
-from picluster.notifications.rules.wording import join_sentences, shorten_to_one_line
 
+MAJORITY = Topic.MAJORITY.key()
+PAST_TITLE = "The cluster had no majority for a while"
+PAST_TEXT = "Some or all Pis could not reach each other, and no message could be sent until now"
 FLAPPING_TIMES = 4
 STABLE_S = 1_800.0
 LASTING_S = 300.0
@@ -274,3 +277,29 @@ def _can_share_message(first: Alert, other: Alert) -> bool:
 def _describe_ongoing(alerts: Sequence[TimedAlert]) -> str:
     titles = [timed.alert.title for timed in alerts]
     return f"Still unresolved: {join_with_and(titles)}" if titles else ""
+
+
+def list_sendable_messages(ledger: Ledger, receiver: str, *, has_majority: bool) -> dict[Message, tuple[str, ...]]:
+    """Return the messages to send to the receiver, each with the IDs of the ledger's messages that it stands for.
+
+    A message that there is no majority waits for its end once that is no longer true, and the two become one.
+    """
+    waiting = ledger.waiting_for(receiver)
+    entry = ledger.entry(MAJORITY)
+    is_end_near = has_majority and entry.is_open and not entry.flapping
+    sendable: dict[Message, tuple[str, ...]] = {}
+    losses: list[str] = []
+    for position, message in enumerate(waiting):
+        if message.about == (MAJORITY,) and not message.resolved and (is_end_near or _has_end(waiting[position:])):
+            losses.append(message.id)
+        elif losses and _has_end([message]):
+            past = replace(message, title=PAST_TITLE, text=join_sentences(PAST_TEXT, message.text))
+            sendable[past] = (*losses, message.id)
+            losses = []
+        else:
+            sendable[message] = (message.id,)
+    return sendable
+
+
+def _has_end(messages: Sequence[Message]) -> bool:
+    return any(message.resolved and MAJORITY in message.about for message in messages)

@@ -20,11 +20,9 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.core.timed_commands import TimedRun
 from picluster.core.vitals.card_usage import CardUsage
 from picluster.notifications.rules import upkeep_alerts
-from picluster.notifications.rules.absences import BOOT_S, Absences
-from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
-from picluster.notifications.rules.alert_timers import AlertTimers
-from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment
-from picluster.notifications.rules.late_messages import list_sendable_messages
+from picluster.notifications.rules.alert import Alert, Topic, join_sentences, shorten_to_one_line, subject_of, topic_of
+from picluster.notifications.rules.alert_timers import BOOT_S, Absences, AlertTimers
+from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment, list_sendable_messages
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
 from picluster.notifications.rules.outage_alerts import (
     Outages,
@@ -33,10 +31,8 @@ from picluster.notifications.rules.outage_alerts import (
     list_lost_nodes,
     make_no_agent_alert,
 )
-from picluster.notifications.rules.peers import SETTLING_S, Peers
-from picluster.notifications.rules.reports import Report, Visibility
+from picluster.notifications.rules.reports import SETTLING_S, Peers, Report, Visibility
 from picluster.notifications.rules.sender_choice import Attempt, Outbox
-from picluster.notifications.rules.wording import join_sentences, shorten_to_one_line
 from picluster.notifications.settings import Kind, Settings
 from picluster.sites.acme.settings import SERVICE as RENEWING_SERVICE
 

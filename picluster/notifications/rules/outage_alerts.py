@@ -19,10 +19,9 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, 
 from picluster.core.texts.amounts import format_duration, format_milliseconds, join_with_and
 from picluster.core.texts.maintenance import FORGOTTEN_S
 from picluster.core.texts.services import describe_stop
-from picluster.notifications.rules.absences import Absences, absent_nodes, is_alive
-from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic
+from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic, join_sentences
+from picluster.notifications.rules.alert_timers import Absences, absent_nodes, is_alive
 from picluster.notifications.rules.ledger import Ledger
-from picluster.notifications.rules.wording import join_sentences
 from picluster.sites.outages import DOWN_S as SITE_DOWN_S
 
 DOWN_S = 10.0

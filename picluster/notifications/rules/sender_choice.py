@@ -12,9 +12,9 @@ from collections.abc import Mapping, Sequence
 
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import Severity
+from picluster.notifications.rules.alert import shorten_to_one_line
 from picluster.notifications.rules.ledger import MOST_MESSAGES, Message
 from picluster.notifications.rules.reports import Turn
-from picluster.notifications.rules.wording import shorten_to_one_line
 from picluster.notifications.settings import Kind, Receiver
 
 FIRST_RETRY_S = 5.0

@@ -22,8 +22,8 @@ from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.timed_commands import RunEnding, TimedRun
 from picluster.core.vitals import Rating, judge
 from picluster.core.vitals.card_usage import CardUsage, describe_card_usage
-from picluster.notifications.rules.absences import is_alive
 from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
+from picluster.notifications.rules.alert_timers import is_alive
 from picluster.notifications.rules.outage_alerts import group_services_by_app
 from picluster.notifications.settings import Expiry
 from picluster.sites.acme.rules.notes import CERTIFICATE_LOGS_COMMAND, get_certificate_notes, lacks_certificate

@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.agent.lossy_link import LossyLink
+from picluster.agent.network_checks import LossyLink
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held

@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.agent.system.python_version import describe_changed_python
+from picluster.agent.companion.entry import describe_changed_python
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.agent.hosting.data_handovers import DataHandovers
-from picluster.agent.hosting.readiness import Readiness
+from picluster.agent.hosting.service_states import Readiness
 from picluster.agent.hosting.waiting_clients import WaitingClients
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import Port

@@ -5,8 +5,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.clients.agents import Agents
-from picluster.agent.control import ControlServer
-from picluster.agent.reloads import Reloads
+from picluster.agent.control import ControlServer, Reloads
 from picluster.agent.requests import StartService, StopService
 from picluster.core.model.executor_messages import Hold, Restart
 from picluster.core.model.services import ServiceReport, ServiceState

@@ -8,10 +8,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.clients.agents import Agents
-from picluster.agent.control import ControlServer
-from picluster.agent.reloads import Reloads
+from picluster.agent.control import ControlServer, Reloads
 from picluster.agent.requests import KINDS, GiveOwnedOrder, Move, RestartService, Standby
-from picluster.agent.system.stop_locks import StopLockFiles
+from picluster.agent.system.order_file import StopLockFiles
 from picluster.core.model.executor_messages import Guard, Hold, Status
 from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceState
 from picluster.core.requests import read_request

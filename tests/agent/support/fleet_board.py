@@ -9,7 +9,7 @@ from random import Random
 
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent, Ports
-from picluster.agent.hosting.no_clients import NoClients
+from picluster.agent.entry import NoClients
 from picluster.agent.messenger import Identity
 from picluster.core.interfaces import ALL_DESCRIPTORS, Observation
 from picluster.core.model.endpoint import Endpoint

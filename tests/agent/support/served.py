@@ -10,8 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from picluster.agent.control import ControlServer
-from picluster.agent.reloads import Reloads
+from picluster.agent.control import ControlServer, Reloads
 from picluster.agent.system.control import (
     SOCKET_NAME,
     ControlSocket,

@@ -12,7 +12,7 @@ from random import Random
 from picluster import __version__
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent, Ports
-from picluster.agent.hosting.no_clients import NoClients
+from picluster.agent.entry import NoClients
 from picluster.agent.messenger import Identity
 from picluster.core.conditions.cluster import list_conditions
 from picluster.core.model.events import LoggedEvent

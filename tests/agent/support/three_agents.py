@@ -7,7 +7,7 @@ from random import Random
 
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent, Ports
-from picluster.agent.hosting.no_clients import NoClients
+from picluster.agent.entry import NoClients
 from picluster.agent.messenger import Identity
 from picluster.core.model.events import Event, EventKind, LoggedEvent
 from picluster.core.model.inventory import Inventory, Role

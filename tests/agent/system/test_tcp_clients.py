@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.system import connection_tables
+from picluster.agent.system import tcp_clients
 from picluster.agent.system.connection_queues import MOST_PACKETS
 from picluster.agent.system.tcp_clients import KernelClients
 from picluster.core.model.messages import TcpClient
@@ -134,7 +134,7 @@ def test_connections_to_a_published_port_are_found_while_they_are_open():
 
 @isolated
 def test_a_table_that_takes_too_long_is_read_in_part_each_time():
-    connection_tables.READING_NS = 0  # in this test's own process
+    tcp_clients.READING_NS = 0  # in this test's own process
     with Scene() as scene, listening():
         _keeper, clients = holding(scene)
         ends = [connecting(scene, FLOATING.address) for _ in range(300)]

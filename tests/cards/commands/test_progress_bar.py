@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from picluster.cards.commands.progress_bar import render_transfer_line
-from picluster.cards.flashing.fetch_progress import Gauge, Progress
+from picluster.cards.flashing.card_progress import Gauge, Progress
 from picluster.core.console.canvas import Frame
 from picluster.core.console.glyphs import ASCII
 

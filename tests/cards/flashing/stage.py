@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
-from picluster.cards.boot_files import FILES_TO_READ, build_boot_files
 from picluster.cards.card import Card, KeyPair
 from picluster.cards.first_boot_kind import detect_mechanism
+from picluster.cards.flashing.boot_partition import FILES_TO_READ, build_boot_files
 from picluster.cards.flashing.card_progress import CardState
 from picluster.cards.flashing.card_writer import CardJob
 from picluster.cards.flashing.flash import OnProgress, Outcome, flash_image
-from picluster.cards.flashing.source import Source
+from picluster.cards.flashing.stream import Source
 from picluster.cards.system.fat import BootFat
 from picluster.errors import ImageError
 

@@ -8,10 +8,9 @@ import pytest
 
 from picluster.cards.card import BootFile, Card
 from picluster.cards.first_boot_kind import detect_mechanism
-from picluster.cards.flashing.boot_partition import customise_boot_partition, describe_boot_differences
+from picluster.cards.flashing.boot_partition import customise_boot_partition, describe_boot_differences, verify_boot_files
 from picluster.cards.flashing.card_writer import CardJob
 from picluster.cards.flashing.flash import flash_image
-from picluster.cards.flashing.verify import verify_boot_files
 from picluster.cards.system.fat import BootFat
 from picluster.cards.system.image_file import ImageFile
 from picluster.errors import ImageError

@@ -18,8 +18,8 @@ from typing import Any
 import pytest
 
 from picluster.cards.first_boot_kind import Mechanism
+from picluster.cards.flashing.card_progress import Gauge, Progress
 from picluster.cards.flashing.fetch import CHECKING, CHECKING_CONTENT, DOWNLOADING, RESERVE_BYTES, FetchedImage, ImageFetcher
-from picluster.cards.flashing.fetch_progress import Gauge, Progress
 from picluster.cards.recipe import Recipe
 from picluster.cards.system.decompression import examine_image_file
 from picluster.cards.system.downloads import Web

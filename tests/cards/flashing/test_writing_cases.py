@@ -10,13 +10,11 @@ import pytest
 
 from picluster.cards.card import BootFile
 from picluster.cards.first_boot_kind import detect_mechanism
-from picluster.cards.flashing.boot_partition import describe_boot_differences
-from picluster.cards.flashing.card_progress import CardState, RateMeter, Stage
+from picluster.cards.flashing.boot_partition import describe_boot_differences, verify_boot_files
+from picluster.cards.flashing.card_progress import CardState, Gauge, Progress, RateMeter, Stage
 from picluster.cards.flashing.card_writer import CardJob
-from picluster.cards.flashing.fetch_progress import Gauge, Progress
 from picluster.cards.flashing.flash import flash_image
 from picluster.cards.flashing.stream import BLOCK, BlockPool, fill_block
-from picluster.cards.flashing.verify import verify_boot_files
 from picluster.errors import ImageError
 from tests.cards.flashing.stage import card_of
 from tests.images_made import TRIXIE

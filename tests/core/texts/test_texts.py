@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from picluster.core.texts.amounts import format_duration, format_milliseconds, spell_count
-from picluster.dashboard.summary_sentence import describe_state_counts
+from picluster.dashboard.wording import describe_state_counts
 from tests.dashboard.example import stack
 
 

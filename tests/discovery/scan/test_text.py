@@ -13,8 +13,7 @@ from picluster.discovery.fresh_card import FreshCard
 from picluster.discovery.scan.changes import Change, MachineChangeKind
 from picluster.discovery.scan.duplicates import describe_contradictions
 from picluster.discovery.scan.hosts import Affiliation, Host
-from picluster.discovery.scan.matching import DiscoveredMachine, Offer, Sign
-from picluster.discovery.scan.next_commands import suggest_next_commands
+from picluster.discovery.scan.matching import DiscoveredMachine, Offer, Sign, suggest_next_commands
 from picluster.discovery.scan.text import ScanResult, describe_machine_change, shorten_model_name
 from tests.discovery.scan.scene import INVENTORY, agent, card, found_of, heard, workstation
 

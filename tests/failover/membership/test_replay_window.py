@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from picluster.failover.membership.replay_window import LOSS_SPAN, ReplayWindow
+from picluster.failover.membership.peer_link import LOSS_SPAN, ReplayWindow
 
 
 @given(st.lists(st.integers(-3, 400), max_size=300))

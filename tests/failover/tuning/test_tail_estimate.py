@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from picluster.failover.tuning.tail_estimate import Tail
+from picluster.failover.tuning.advice import Tail
 from tests.failover.tuning.test_measurement import distribution
 
 SECONDS = 60.0

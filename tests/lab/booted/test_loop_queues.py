@@ -1,6 +1,6 @@
 """A lab leaves no short queue on the loop devices that it has used."""
 
-from picluster.lab.booted.loop_queues import reset_loop_queues
+from picluster.lab.booted.card_storage import reset_loop_queues
 
 
 def test_only_short_queues_of_unused_devices_are_reset(tmp_path):

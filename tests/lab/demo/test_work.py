@@ -3,7 +3,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.lab.cluster_files import Stack
-from picluster.lab.demo.work import plan_spreading
+from picluster.lab.demo.script import plan_spreading
 from tests.dashboard.example import HEALTHY, WEB, node
 
 

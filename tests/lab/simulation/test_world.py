@@ -11,8 +11,8 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.lab.simulation import report as simulation
-from picluster.lab.simulation.clock import BILLION, HALF_MARGIN, DriftingClock
 from picluster.lab.simulation.fault_plan import KINDS, WITH_SERVICES
+from picluster.lab.simulation.timeline import BILLION, HALF_MARGIN, DriftingClock
 from picluster.lab.simulation.world import World
 
 pytestmark = pytest.mark.slow

@@ -19,9 +19,9 @@ from picluster.agent.system.control import SOCKET_NAME, ask
 from picluster.errors import LabError
 from picluster.lab.booted import control_groups
 from picluster.lab.booted.hardware import Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
 from picluster.lab.booted.lab_client import bring_up
 from picluster.lab.booted.lab_daemon import RUN_DIR
+from picluster.lab.booted.machine import find_booted_lab_obstacle
 from picluster.lab.booted.machines import CONTROLLER
 from picluster.lab.demo.script import HEALTHY_STATES
 from picluster.lab.processes import build_lab_environment

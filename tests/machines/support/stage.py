@@ -17,8 +17,7 @@ import pytest
 
 from picluster.lab.booted import control_groups
 from picluster.lab.booted.hardware import DEFAULT_HARDWARE, Hardware
-from picluster.lab.booted.host_requirements import find_booted_lab_obstacle
-from picluster.lab.booted.machine import Machine
+from picluster.lab.booted.machine import Machine, find_booted_lab_obstacle
 from picluster.lab.booted.machines import UNIT, MachineWorld, run_world
 from tests.machines.support.journals import excerpts
 from tests.own_network import outside

@@ -13,7 +13,7 @@ from picluster.core.model.services import MaintenanceOrder, ServiceOrder, Servic
 from picluster.core.model.vitals import Vitals
 from picluster.inventory import load
 from picluster.notifications.rules.notifier import Memory, Notifier, Start
-from picluster.notifications.rules.peers import TICK_S
+from picluster.notifications.rules.reports import TICK_S
 from picluster.notifications.rules.sender_choice import Action, Attempt
 from picluster.notifications.settings import Kind, Receiver, Settings
 from tests.support.notes import reasons_in

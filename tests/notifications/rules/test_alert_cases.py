@@ -13,7 +13,7 @@ from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import BackupState, DataView, MoveView, NodeState
 from picluster.core.model.vitals import Vitals
 from picluster.notifications.rules import upkeep_alerts
-from picluster.notifications.rules.absences import Absences, absent_nodes
+from picluster.notifications.rules.alert_timers import Absences, absent_nodes
 from picluster.notifications.rules.ledger import Entry, Ledger
 from picluster.notifications.rules.outage_alerts import Outages, describe_protection, make_no_agent_alert
 from picluster.notifications.settings import Expiry

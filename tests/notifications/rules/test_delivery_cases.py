@@ -6,9 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.core.model.events import Severity
+from picluster.notifications.rules.alert import join_sentences, shorten_to_one_line
 from picluster.notifications.rules.ledger import Entry, Ledger, Message
-from picluster.notifications.rules.peers import Peers
 from picluster.notifications.rules.reports import (
+    Peers,
     Report,
     Turn,
     Visibility,
@@ -17,7 +18,6 @@ from picluster.notifications.rules.reports import (
     notifier_port_of,
 )
 from picluster.notifications.rules.sender_choice import Action, Outbox, combine_messages
-from picluster.notifications.rules.wording import join_sentences, shorten_to_one_line
 from picluster.notifications.settings import Kind, Receiver
 
 INFO, WARNING, BAD = Severity

@@ -3,7 +3,7 @@
 import subprocess
 from types import SimpleNamespace
 
-from picluster.agent.system.stop_locks import StopLockFiles
+from picluster.agent.system.order_file import StopLockFiles
 from picluster.core.model.services import ServiceOrder
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, StopOwner, name_work_lock
 from picluster.provision.nodes.calls import LockingShell

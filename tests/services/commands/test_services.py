@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.control import ControlServer
-from picluster.agent.reloads import Reloads
+from picluster.agent.control import ControlServer, Reloads
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart

@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.agent.system.address_note import write_address_note
+from picluster.agent.entry import write_address_note
 from picluster.core.model.present_addresses import NOTE_NAME
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import load_installed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.cards.passphrase import StrayCharacters, find_stray_characters
+from picluster.cards.commands.card_secrets import StrayCharacters, find_stray_characters
 
 
 @pytest.mark.parametrize(
