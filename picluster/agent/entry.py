@@ -16,7 +16,7 @@ from picluster.agent.configuration import AgentConfiguration, Mode, read_configu
 from picluster.agent.control import ControlServer, Reloads
 from picluster.agent.daemon import Agent, Ports
 from picluster.agent.interface_choice import find_own_floating_addresses
-from picluster.agent.journal import Journal
+from picluster.agent.journal import EventWriter
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.loop import run_agent_loop
 from picluster.agent.messenger import Identity
@@ -66,7 +66,7 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         refused_privileges = become_urgent() if urgent else ()
         signals = Signals()
         identity = Identity(settings.node.name, settings.node.role, secrets.randbits(64))
-        journal = Journal()
+        journal = EventWriter()
         cleanup.callback(journal.close)
         cleanup.callback(
             EventLogHandler(lambda text: journal.log(Event(EventKind.NOT_COVERED, Severity.WARNING, text))).close

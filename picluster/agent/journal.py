@@ -18,7 +18,7 @@ from picluster.core.portable.line_writer import LineWriter
 _PRIORITIES = {Severity.INFO: 6, Severity.WARNING: 4, Severity.BAD: 3}
 
 
-class Journal:
+class EventWriter:
     """Writes events in the order in which they happened, some microseconds later."""
 
     def __init__(self, stream: TextIO | None = None, under_systemd: bool | None = None) -> None:

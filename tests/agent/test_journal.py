@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from picluster.agent.journal import Journal, format_event_line
+from picluster.agent.journal import EventWriter, format_event_line
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.portable.line_writer import MAX_QUEUED_LINES
 
@@ -21,7 +21,7 @@ PLAIN = Event(EventKind.STARTED, Severity.BAD, "started")
 
 def written(*events: Event, under_systemd: bool = False) -> list[str]:
     stream = io.StringIO()
-    journal = Journal(stream, under_systemd=under_systemd)
+    journal = EventWriter(stream, under_systemd=under_systemd)
     for event in events:
         journal.log(event)
     journal.close()
@@ -70,7 +70,7 @@ class FullDisk(io.StringIO):
 
 def test_a_disk_that_was_full_for_a_while_is_written_to_again() -> None:
     stream = FullDisk()
-    journal = Journal(stream)
+    journal = EventWriter(stream)
     for text in ("one", "two"):
         journal.log(Event(EventKind.STARTED, Severity.INFO, text))
     journal.close()
@@ -78,7 +78,7 @@ def test_a_disk_that_was_full_for_a_while_is_written_to_again() -> None:
 
 
 def test_what_is_logged_says_when_it_was() -> None:
-    journal = Journal(io.StringIO())
+    journal = EventWriter(io.StringIO())
     logged = journal.log(TOOK)
     journal.close()
     assert re.fullmatch(r"\d\d:\d\d:\d\d\.\d", logged.clock)
@@ -88,7 +88,7 @@ def test_what_is_logged_says_when_it_was() -> None:
 def test_a_stream_that_was_closed_ends_nothing() -> None:
     stream = io.StringIO()
     stream.close()
-    journal = Journal(stream)
+    journal = EventWriter(stream)
     journal.log(TOOK)
     journal.log(TOOK)
     journal.close()
@@ -97,7 +97,7 @@ def test_a_stream_that_was_closed_ends_nothing() -> None:
 def test_a_stream_that_blocks_keeps_neither_the_agent_nor_its_end_waiting() -> None:
     """A pipe that nobody reads, and more events than the journal keeps. Would it wait, this would take for ever."""
     program = (
-        "import sys; from picluster.agent.journal import *; from picluster.core.model.events import *; journal = Journal();"
+        "import sys; from picluster.agent.journal import *; from picluster.core.model.events import *; journal = EventWriter();"
         "event = Event(EventKind.STARTED, Severity.INFO, 'x' * 200);"
         f"[journal.log(event) for _ in range({2 * MAX_QUEUED_LINES})]; journal.close(); print('ended')"
     )

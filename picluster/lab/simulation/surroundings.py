@@ -15,11 +15,11 @@ from picluster.failover.member import Member
 from picluster.failover.voter import Holder
 from picluster.lab.simulation.network import Network
 from picluster.lab.simulation.safety_checker import Oracle, Promise
-from picluster.lab.simulation.timeline import NEVER_NS, DriftingClock, Journal, Timeline
+from picluster.lab.simulation.timeline import NEVER_NS, DriftingClock, Timeline, Transcript
 from picluster.services.rules.lifecycle import ServiceLifecycle
 
 
-class Witnessed(Member):
+class ReportingMember(Member):
     """A member that reports its grants and releases to the safety checker. Call `report_to` before anything else.
 
     Votes for the node itself are never sent as datagrams, and so are reported here as well.
@@ -96,9 +96,9 @@ class Surroundings:
     network: Network
     oracle: Oracle
     chance: Random
-    member_kind: type[Witnessed]
+    member_kind: type[ReportingMember]
     executor_rules: type[ServiceLifecycle]
-    journal: Journal | None = None
+    journal: Transcript | None = None
     sluggishness: float = 0.0
     """The probability of a delay between two steps of a process."""
     post: dict[str, Callable[[Packet], None]] = field(default_factory=dict)

@@ -91,7 +91,7 @@ class DriftingClock:
         return self._started_ns - (-local_ns * BILLION // self._rate)
 
 
-class Journal:
+class Transcript:
     """The transcript of a simulation. Each line has the true time in ms, the node, and a message, effect or fault."""
 
     def __init__(self, timeline: Timeline, write: Callable[[str], None]) -> None:

@@ -24,8 +24,8 @@ from picluster.lab.simulation.network import Network
 from picluster.lab.simulation.reconfiguration import NOT_WITH_RECOVERY, Controller, LostMajority
 from picluster.lab.simulation.recovery_check import RecoveryCheck
 from picluster.lab.simulation.safety_checker import Oracle, Violation
-from picluster.lab.simulation.surroundings import Surroundings, Witnessed
-from picluster.lab.simulation.timeline import Journal, Timeline
+from picluster.lab.simulation.surroundings import ReportingMember, Surroundings
+from picluster.lab.simulation.timeline import Timeline, Transcript
 from picluster.services.rules.lifecycle import ServiceLifecycle
 
 
@@ -78,9 +78,9 @@ class World:
             network=Network(self._create_random("network"), self.plan.weather.calm),
             oracle=Oracle(),
             chance=self._create_random("processes"),
-            member_kind=make_witnessed_class(member_kind),
+            member_kind=make_reporting_class(member_kind),
             executor_rules=executor_rules,
-            journal=None if write is None else Journal(timeline, write),
+            journal=None if write is None else Transcript(timeline, write),
         )
         configuration = self.plan.configuration
         machine_chance = self._create_random("machines")
@@ -153,8 +153,8 @@ class World:
             self.shared.timeline.run_until(true_ns, stop=lambda: bool(violations))
 
 
-def make_witnessed_class(member_kind: type[Member]) -> type[Witnessed]:
+def make_reporting_class(member_kind: type[Member]) -> type[ReportingMember]:
     """Return a subclass of this kind of member that also reports its votes to the safety checker."""
     if member_kind is Member:
-        return Witnessed
-    return cast("type[Witnessed]", type(f"Witnessed{member_kind.__name__}", (Witnessed, member_kind), {}))
+        return ReportingMember
+    return cast("type[ReportingMember]", type(f"Reporting{member_kind.__name__}", (ReportingMember, member_kind), {}))
