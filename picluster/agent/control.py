@@ -268,7 +268,6 @@ def _convert_to_event(request: Request) -> Event:
 
 
 def _serialize_event(logged: LoggedEvent) -> Answer:
-    """Return a logged event with its times as the JSON object that followers of events receive."""
     return {"clock": logged.clock, "uptime_us": logged.uptime_us, "event": to_plain(logged.event)}
 
 

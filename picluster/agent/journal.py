@@ -37,7 +37,6 @@ class EventWriter:
         return LoggedEvent(clock, event, round(time.monotonic() * 1e6))
 
     def close(self) -> None:
-        """Close the writer of the queued lines, which ends its thread."""
         self._lines.close()
 
 

@@ -132,7 +132,6 @@ class LatencyMeter:
 
     @property
     def deadline_ns(self) -> int:
-        """When the next `turn` is due."""
         return NEVER_NS if self._current is None else self._current.deadline_ns
 
     def start_measurement(self, inventory: Inventory, seconds: float, listener: Listener) -> None:

@@ -22,10 +22,8 @@ class EventLogHandler(logging.Handler):
         PACKAGE_LOGGER.addHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Format the log record, and pass its text to the function that shows it."""
         self._show(self.format(record))
 
     def close(self) -> None:
-        """Detach this handler from picluster's logger, and close it."""
         PACKAGE_LOGGER.removeHandler(self)
         super().close()

@@ -177,7 +177,6 @@ class Messenger:
         self._send_report(now_ns, services, [name for name, link in self.links.items() if link.heartbeat])
 
     def send_data_reports(self, now_ns: int, reports: DataReports) -> None:
-        """Send the reports on this node's data to all live peers."""
         self._send_report(now_ns, reports, self.get_live_heartbeats(now_ns))
 
     def _send_report(self, now_ns: int, report: Services | DataReports, peers: Collection[str]) -> None:

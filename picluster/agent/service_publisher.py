@@ -61,7 +61,6 @@ class ServicePublisher:
         self._taken_names = taken
 
     def publish_news(self, now_ns: int) -> None:
-        """Publish what the outbox has marked, if that is due."""
         outbox = self._services.outbox
         if outbox.has_data_news:
             self.publish_states(now_ns)
@@ -74,7 +73,6 @@ class ServicePublisher:
         outbox.has_new_run = False
 
     def publish_states(self, now_ns: int) -> None:
-        """Send the state of this node's data and services to all peers."""
         outbox = self._services.outbox
         outbox.has_news |= outbox.has_data_news
         outbox.has_data_news = False

@@ -22,5 +22,4 @@ def load_image_recipes() -> tuple[Recipe, ...]:
 
 @cache
 def read_image_template(name: str) -> str:
-    """Return the text of a file in `images/`, such as `announce.sh`."""
     return (IMAGES_DIRECTORY / name).read_text(encoding="utf-8")

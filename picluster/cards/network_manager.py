@@ -45,7 +45,6 @@ def render_wifi_profile(card: Card, wifi: Wifi) -> str:
 
 
 def render_wired_profile(card: Card, address: StaticAddress) -> str:
-    """Return the text of NetworkManager's profile for the Ethernet interface with a fixed address."""
     fixed_family, automatic_family = ("ipv4", "ipv6") if address.interface.version == 4 else ("ipv6", "ipv4")
     fixed_settings = {"method": "manual", "address1": f"{address.interface},{address.gateway}"}
     for version, name in ((4, "ipv4"), (6, "ipv6")):

@@ -59,7 +59,6 @@ class Recipe:
     """Older releases are ignored."""
 
     def matches_url(self, url: str) -> bool:
-        """Return whether the URL is that of one of this recipe's releases."""
         return fnmatch.fnmatchcase(url, self.listed_as)
 
     def confirm_mechanism(self, files: Mapping[str, bytes]) -> Mechanism:

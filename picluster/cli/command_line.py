@@ -27,7 +27,6 @@ IGNORED_OPTIONS = {
 
 
 def load_verb(verb: str) -> tuple[Command[Any] | CommandGroup, str]:
-    """Import the verb's module, and return its command and its description."""
     module = import_module(module_of(verb))
     return module.COMMAND, module.__doc__ or ""
 

@@ -142,7 +142,6 @@ def output_snapshot(snapshot: ClusterSnapshot, picture: Path | None, *, in_json:
 
 
 def format_json_line(snapshot: ClusterSnapshot) -> str:
-    """Return the snapshot as one line of JSON."""
     return json.dumps(build_status_json(snapshot))
 
 

@@ -105,13 +105,11 @@ def encode_answer_line(answer: Answer) -> bytes:
 
 @cache
 def _resolve_field_types(kind: type[Request]) -> dict[str, Any]:
-    """Return the type of each field of a request class, by the field's name."""
     hints = get_type_hints(kind)
     return {field.name: hints[field.name] for field in fields(kind)}
 
 
 def _format_field(value: object) -> str:
-    """Return the text with which the value of a request's field is sent."""
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, tuple):

@@ -135,7 +135,6 @@ class ClusterActions:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a command is still running."""
         return self.command is not None and self.command.code is None
 
     @property

@@ -45,6 +45,5 @@ class Recording:
         self._write_json_line([round(elapsed_s, 3), kind, text])
 
     def _write_json_line(self, content: object) -> None:
-        """Write the content to the file as one line of JSON, and flush it."""
         self._file.write(json.dumps(content, ensure_ascii=False) + "\n")
         self._file.flush()

@@ -122,7 +122,6 @@ class Ballot:
         return [voter for voter in voters if voter not in self._willing_voters]
 
     def would_win(self, voters: Collection[str], majority: int) -> bool:
-        """Return whether a majority of the voters has said that it would grant the address."""
         return len(self._willing_voters.intersection(voters)) >= majority
 
     def majority_until_ns(self, voters: Sequence[str], majority: int) -> int:
@@ -149,7 +148,6 @@ class Ballot:
         return sorted(self._free_ns.get(voter, now_ns) for voter in voters)[majority - 1]
 
     def list_granting_voters(self, voters: Sequence[str], now_ns: int) -> list[str]:
-        """Return the voters whose grants are valid now."""
         return [voter for voter in voters if self._granted_until_ns.get(voter, 0) > now_ns]
 
     def list_lagging_voters(self, voters: Sequence[str], until_ns: int) -> list[str]:

@@ -78,7 +78,6 @@ class Claims:
         return [*voters, *(name for name in self.floating.candidate_names if name not in voters)]
 
     def list_lagging_voters(self) -> list[str]:
-        """Return the voters that have not granted a claim of the present round."""
         return self.ballot.list_lagging_voters(self.effective_voters(self.round_ns), self.round_ns + self.term_ns)
 
     def include_gateway(self, receivers: list[str]) -> list[str]:

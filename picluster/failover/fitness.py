@@ -68,5 +68,4 @@ class Fitness:
 
     @property
     def _are_all_addresses_blocked(self) -> bool:
-        """Whether there is an obstacle for every address for which the node is a candidate."""
         return bool(self.obstacles) and len(self.obstacles) == len(self._addresses)

@@ -41,7 +41,6 @@ class StoredInventory:
         return cls(tables, app_files, text.startswith(FORMAT_LINE))
 
     def to_text(self) -> str:
-        """Return the TOML text that nodes store."""
         if self.is_typed or any("container" in keys for keys in self.services.values()):
             return FORMAT_LINE + write_toml({**self.tables, **({APP_FILES: self.app_files} if self.app_files else {})})
         return write_toml(self.tables) + format_app_comments(self.app_files)

@@ -115,7 +115,6 @@ def run_lab(mode: Mode, stack: Stack, body: Callable[[World], int]) -> int:
 
 
 def _run_namespace_world(stack: Stack, body: Callable[[World], int]) -> int:
-    """Create a `NamespaceWorld`, call `body` with it, close it, and return the body's exit code."""
     from picluster.lab.namespaces import NamespaceWorld  # noqa: PLC0415  Linux alone has it
 
     with NamespaceWorld(stack, mount_memory_directory()) as world:

@@ -70,7 +70,6 @@ class Stack:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of all Pis, from `pi1` on."""
         return tuple(pi.name for pi in self.pis)
 
     @property
@@ -82,7 +81,6 @@ class Stack:
 
     @property
     def floating(self) -> Mapping[str, str]:
-        """The lab's floating IP addresses by name."""
         addresses = dict(FLOATING) if self.size >= PIS_FOR_TWO_ADDRESSES else {"web": FLOATING["web"]}
         apps = {name: f"10.77.0.{103 + number}" for number, name in enumerate(self.apps)}
         return addresses | ({DIARY: DIARY_ADDRESS} if self.diary else {}) | apps
@@ -93,7 +91,6 @@ class Stack:
         return APPS[: self.size - other_work_count] if self.diary and self.has_apps and self.size > FEWEST_PIS else ()
 
     def pi(self, name: str) -> VirtualPi:
-        """Return the virtual Pi with this name."""
         return next(pi for pi in self.pis if pi.name == name)
 
     def format_inventory(self, ports: Mapping[str, int] | None = None) -> str:

@@ -48,7 +48,6 @@ class ProcessUnits:
             self._programs[name] = subprocess.Popen(command, stdin=subprocess.PIPE, env=build_lab_environment())
 
     def stop(self, unit: str) -> None:
-        """Send SIGTERM to the unit's program if it runs."""
         name = unit.removesuffix(".service")
         if self.pids(name):
             self._programs[name].terminate()
@@ -85,7 +84,6 @@ class ProcessUnits:
         return frozenset() if program is None or program.poll() is not None else frozenset({program.pid})
 
     def kill(self, service: str) -> None:
-        """Send SIGKILL to the service's program if it runs."""
         if self.pids(service):
             self._programs[service].kill()
 

@@ -138,14 +138,12 @@ class Cable:
                     _send_or_drop(self._opposite_ends[end], frame)
 
     def _send_due_frames(self) -> None:
-        """Send the delayed frames whose time has come."""
         while self._delayed_frames and self._delayed_frames[0][0] <= time.monotonic_ns():
             _, _, end, frame = heapq.heappop(self._delayed_frames)
             _send_or_drop(end, frame)
 
 
 def _send_or_drop(end: socket.socket, frame: bytes) -> None:
-    """Send an Ethernet frame through the socket, and drop it silently if that fails."""
     try:
         end.send(frame)
     except OSError:

@@ -63,11 +63,9 @@ class LoopbackWorld(World):
 
     @property
     def logs(self) -> tuple[Path, ...]:
-        """The log files of the Pis, the client and the relay."""
         return (*super().logs, self.log(RELAY))
 
     def close(self) -> None:
-        """End all programs of the lab, and remove its directory."""
         super().close()
         kill_programs([self._relay])
         self._watchdog.close()

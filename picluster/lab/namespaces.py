@@ -124,12 +124,10 @@ class NamespaceWorld(World):
         self._cables[name] = start_faulty_cable(partial(self._switch.splice, name), self.log(name), flaws)
 
     def remove_faulty_cable(self, name: str) -> None:
-        """Replace the faulty cable by a good one."""
         kill_programs([self._cables.pop(name)])
         self._switch.unsplice(name)
 
     def close(self) -> None:
-        """End all programs of the lab, and close the switch and the network namespaces."""
         super().close()
         kill_programs(self._cables.values())
         self._switch.close()
@@ -149,7 +147,6 @@ class NamespaceWorld(World):
             return ClientFeed(start_program(command, self.log(CLIENT), keep=inherited_fds, reading=True), self.stack.names)
 
     def _client_command(self) -> list[str]:
-        """Return the command line of a client that sends requests to `asked_address`."""
         target = (self.asked_address, str(SERVICE_PORT))
         return [sys.executable, "-m", "picluster.lab.client", *target, "--nodes", *self.stack.names]
 

@@ -47,7 +47,6 @@ class NeighbourTable:
             self._netlink = Netlink(NETLINK_ROUTE)
 
     def set_entry(self, address: str, mac: str, state: NeighbourState) -> None:
-        """Add or replace the entry that maps an IP address to a hardware address."""
         ip = ipaddress.ip_address(address)
         body = NEIGHBOUR.pack(_address_family_of(ip.version), self._index, state.value, 0, 0)
         body += encode_attribute(NDA_DST, ip.packed) + encode_attribute(NDA_LLADDR, bytes.fromhex(mac.replace(":", "")))

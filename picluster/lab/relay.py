@@ -73,7 +73,6 @@ def forward_frames(relay_socket: socket.socket, rules: RelayRules, chance: rando
 
 
 def send_or_drop(relay_socket: socket.socket, frame: bytes, target_port: int) -> None:
-    """Send the frame as a datagram to `target_port` on this machine, and drop it silently if that fails."""
     try:
         relay_socket.sendto(frame, (HOST, target_port))
     except OSError:

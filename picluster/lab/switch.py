@@ -53,7 +53,6 @@ CHAIN = "forward"
 
 
 def _encode_expression(name: str, *attributes: bytes) -> bytes:
-    """Return an nftables expression with this name and these attributes, encoded for netlink."""
     return encode_nested(NFTA_LIST_ELEM, encode_string(NFTA_EXPR_NAME, name), encode_nested(NFTA_EXPR_DATA, *attributes))
 
 
@@ -125,7 +124,6 @@ class Switch:
         self._links.up(port)
 
     def unplug(self, port: str) -> None:
-        """Remove the cable with both interfaces."""
         if port in self._spliced:
             self.unsplice(port)
         self._links.remove(port)
@@ -188,12 +186,10 @@ class Switch:
         self._replace_table("loss", rules if percent else [])
 
     def close(self) -> None:
-        """Close the netlink sockets by which the switch is controlled."""
         self._filter.close()
         self._links.close()
 
     def _interface_index_of(self, port: str) -> int:
-        """Return the index of the interface that connects the port to the bridge."""
         return self._links.state(_splice_interface_name(port, "in") if port in self._spliced else port).index
 
     def _replace_table(self, table: str, rules: Sequence[bytes]) -> None:
@@ -213,10 +209,8 @@ def _splice_interface_name(port: str, side: str) -> str:
 
 
 def _match_input_interface(index: int) -> bytes:
-    """Return nftables expressions that match frames that arrive on the interface with this index."""
     return load_meta(NFT_META_IIF) + match_equal(INDEX.pack(index))
 
 
 def _match_output_interface(index: int) -> bytes:
-    """Return nftables expressions that match frames that leave by the interface with this index."""
     return load_meta(NFT_META_OIF) + match_equal(INDEX.pack(index))

@@ -79,7 +79,6 @@ class World(ABC):
 
     @property
     def powered(self) -> Collection[str]:
-        """The names of the Pis that have power."""
         return self._powered.keys()
 
     @property
@@ -88,7 +87,6 @@ class World(ABC):
         return [name for name in list(self._powered) if name not in self._agentless]  # another thread may plug one in
 
     def run_dir(self, name: str) -> Path:
-        """Return the directory with the control socket of a Pi's agent."""
         return self.directory / name
 
     def log(self, name: str) -> Path:
@@ -97,7 +95,6 @@ class World(ABC):
 
     @property
     def logs(self) -> tuple[Path, ...]:
-        """The log files of all Pis and of the client."""
         return tuple(map(self.log, (*self.stack.names, CLIENT)))
 
     def observe(self) -> SnapshotFeed:
@@ -146,7 +143,6 @@ class World(ABC):
         self.frozen.add(name)
 
     def thaw(self, name: str) -> None:
-        """Resume all programs of the Pi."""
         for program in self._powered[name]:
             program.send_signal(signal.SIGCONT)
         self.frozen.discard(name)

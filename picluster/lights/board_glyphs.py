@@ -30,7 +30,6 @@ class LampLayout:
 
     @classmethod
     def from_wiring(cls, wiring: Wiring) -> LampLayout:
-        """Return the lamps, each with its available colours, that a board with this wiring has."""
         if wiring.strip:
             return cls([Colours(Colour)] * wiring.strip.pixels, mixed=True)
         if wiring.board == ONBOARD:

@@ -31,7 +31,6 @@ class Overview:
 
     @property
     def is_well(self) -> bool:
-        """Whether all receivers and all notifiers work."""
         return all(row.ok for row in (*self.receivers, *self.nodes))
 
     def as_json(self) -> Plain:

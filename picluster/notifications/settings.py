@@ -66,7 +66,6 @@ class Settings:
 
 
 def settings_text(settings: Settings) -> str:
-    """Return the settings as the JSON text of `notify.json`."""
     return json.dumps(to_plain(settings), indent=2) + "\n"
 
 

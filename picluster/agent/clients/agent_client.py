@@ -54,7 +54,6 @@ class AgentRequest(RelayedRequest[Value]):
     timeout_s = ANSWER_TIMEOUT_S
 
     def command(self) -> str:
-        """Return the shell command that starts the relay to the agent's control socket."""
         return COMMAND
 
 
@@ -64,7 +63,6 @@ class AskAgent(AgentRequest[dict[str, Any]]):
     request: Mapping[str, str]
 
     def line(self) -> str:
-        """Return the request as the line of JSON that is written to the relay."""
         return json.dumps(dict(self.request))
 
     def read(self, reply: Reply) -> dict[str, Any]:
@@ -76,7 +74,6 @@ class GetAgentStatus(AgentRequest[AgentStatus]):
     """Ask a node's agent for its status."""
 
     def line(self) -> str:
-        """Return the status request as the line of JSON that is written to the relay."""
         return json.dumps(dict(GetStatus()))
 
     def read(self, reply: Reply) -> AgentStatus:

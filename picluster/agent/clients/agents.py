@@ -39,7 +39,6 @@ LONGEST_START_S = 7_200.0
 
 
 def list_held_addresses(status: AgentStatus) -> tuple[str, ...]:
-    """Return the names of the floating addresses that the agent with this status holds."""
     return tuple(floating.name for floating in status.cluster.addresses if floating.holder == status.node)
 
 

@@ -432,7 +432,6 @@ class CanReload(CommandRequest[bool]):
     unit: str
 
     def command(self) -> str:
-        """Return the systemctl command that shows the unit's property `CanReload`."""
         return f"systemctl show --property=CanReload -- {shlex.quote(self.unit)}"
 
     def read(self, reply: Reply) -> bool:
@@ -447,7 +446,6 @@ def _get_agent_uptime_s(status: AgentStatus | None) -> float:
 
 
 def _find_vacant_addresses(health: ClusterHealth) -> frozenset[str]:
-    """Return the names of the addresses without a holder."""
     return frozenset(address for address, holder in health.holders.items() if holder is None)
 
 

@@ -26,7 +26,6 @@ class Wait:
 
     @property
     def waited_s(self) -> float:
-        """The seconds since this wait began."""
         return self._now_s() - self._began_s
 
     @property

@@ -72,7 +72,6 @@ class ExecutorRequests:
         return replace(self._build_leave(Hold(address, 0, tuple(self._tasks_of(address)))), is_taken=is_taken)
 
     def is_expected_answer(self, address: str, number: int) -> bool:
-        """Return whether the number is that of the stop request which is pending for the address."""
         return self._awaited_stops.get(address) == number
 
     def _build_leave(self, hold: Hold) -> Leave:

@@ -24,7 +24,6 @@ class ServiceOrders:
         return iter(self._latest.values())
 
     def is_stopped(self, service: str) -> bool:
-        """Return whether the latest order for the service is a stop."""
         order = self._latest.get(service)
         return order is not None and order.stopped
 

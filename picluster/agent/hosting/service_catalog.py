@@ -56,7 +56,6 @@ class ServiceCatalog:
         return self.moves_by_part.get(service)
 
     def list_candidate_addresses(self) -> set[str]:
-        """Return the names of the addresses that this node may hold."""
         configuration = self.inventory.configuration
         return {floating.name for floating in configuration.addresses if floating.priority_of(self.node) is not None}
 

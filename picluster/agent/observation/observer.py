@@ -164,7 +164,6 @@ class Observer:
         self._last_takeovers.use_inventory(inventory)
 
     def warn(self, text: str) -> None:
-        """Add a warning to the events of the next snapshot."""
         self._log_messages.append(text)
 
     def filenos(self) -> tuple[int, ...]:
@@ -273,7 +272,6 @@ class SnapshotFeed:
 
     @property
     def inventory(self) -> Inventory:
-        """The inventory that the observer uses now."""
         return self._observer.messenger.inventory
 
     def close(self) -> None:

@@ -202,7 +202,6 @@ class _SnapshotBuilder:
 
     @cached_property
     def _reports_by_service(self) -> Mapping[str, dict[str, ServiceReport]]:
-        """Each node's report on each service."""
         reports = defaultdict[str, dict[str, ServiceReport]](dict)
         for name, peer_report in self.peer_reports.items():
             for report in peer_report.services.reports:
@@ -231,7 +230,6 @@ class _SnapshotBuilder:
 
     @cached_property
     def _run_once_services(self) -> Mapping[str | None, list[Service]]:
-        """The single-instance services, by address."""
         services = defaultdict[str | None, list[Service]](list)
         for service in self.inventory.services:
             if service.run is RunMode.ONCE:

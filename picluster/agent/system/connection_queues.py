@@ -111,7 +111,6 @@ class ConnectionQueues:
             raise
 
     def close(self) -> None:
-        """Delete the nftables table, and close the queues and the netlink socket."""
         with suppress(OSError):
             self._delete_table()
         for netlink, _ in self._queues.values():
@@ -123,7 +122,6 @@ class ConnectionQueues:
         self._firewall.commit(nftables.encode_batch(*BASE, *itertools.chain(*self._rules.values())))
 
     def _delete_table(self) -> None:
-        """Delete the nftables table with the queueing rules, if it exists."""
         with suppress(FileNotFoundError):
             self._firewall.commit(nftables.encode_batch(nftables.delete_table(NFPROTO_INET, TABLE)))
 

@@ -53,5 +53,4 @@ def fetch_local_status(run_dir: Path, timeout_s: float = ANSWER_S) -> AgentStatu
 
 
 def _make_client(run_dir: Path) -> RequestClient:
-    """Return a client for the agent's control socket in this run directory."""
     return RequestClient(str(run_dir / SOCKET_NAME), "agent", "picluster", ControlError)

@@ -69,7 +69,6 @@ class AgentEnd:
         self._leases = lease_record.LeaseRecord(str(run_dir / lease_record.FILE_NAME))
 
     def fileno(self) -> int:
-        """Return the descriptor that is readable when an answer waits."""
         return self._socket.fileno()
 
     def runs(self, service: str) -> bool:
@@ -161,7 +160,6 @@ class ExecutorEnd:
         path.chmod(0o660)
 
     def fileno(self) -> int:
-        """Return the descriptor that is readable when a request waits."""
         return self._socket.fileno()
 
     def requests(self) -> list[Request]:

@@ -31,7 +31,6 @@ class ServiceProcesses:
         self._v2_groups: dict[str, tuple[Path, int] | None] = {}
 
     def pids(self, service: str) -> frozenset[int]:
-        """Return the ids of all processes in the service's control groups."""
         return frozenset(self._iterate_pids(service))
 
     def is_any_running(self) -> bool:
@@ -57,7 +56,6 @@ class ServiceProcesses:
         raise FileNotFoundError(f"{service} has no cgroup v2")
 
     def is_frozen(self, service: str) -> bool:
-        """Return whether the service's slice is set to be frozen."""
         for root in self._roots:
             with suppress(OSError):
                 return read_small(f"{root}/{PARENT}/{slice_of(service)}/cgroup.freeze").strip() == b"1"

@@ -92,7 +92,6 @@ class ConnectionTables:
         return clients_by_address
 
     def close(self) -> None:
-        """Close the netlink sockets."""
         while self._sockets:
             self._sockets.popitem()[1].close()
 
@@ -178,7 +177,6 @@ class KernelClients:
                 self._queues.let_in(service)
 
     def close(self) -> None:
-        """Close the connection tables, the queues and the raw sockets."""
         for resource in (self._tables, self._queues, *self._raw_sockets.values()):
             if resource is not None:
                 resource.close()

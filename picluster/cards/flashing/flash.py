@@ -42,7 +42,6 @@ class Outcome:
 
     @property
     def ok(self) -> bool:
-        """Whether the card was written completely."""
         return self.failure is None
 
 

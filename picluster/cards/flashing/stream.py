@@ -92,7 +92,6 @@ class Image:
 
     @property
     def name(self) -> str:
-        """The name of the image's file, for messages."""
         return self.container.path.name
 
     @property
@@ -165,7 +164,6 @@ class Digests:
         self._whole = hashlib.sha256() if of_all else None
 
     def add_block(self, content: memoryview) -> None:
-        """Add the image's next block to the digests and to the total size."""
         if self._of_blocks:
             self.blocks.append(hash_block(content))
         if self._whole is not None:

@@ -255,7 +255,6 @@ class _Volume:
         ]
 
     def _locate_cluster(self, cluster: int) -> int:
-        """Return the offset in bytes of a cluster in the image file or device."""
         return self._data_offset + (cluster - FIRST_CLUSTER) * self._cluster_bytes
 
     def _read_at(self, offset: int, length: int) -> bytes:

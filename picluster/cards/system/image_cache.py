@@ -57,7 +57,6 @@ class PartFile:
 
     @property
     def size(self) -> int:
-        """The number of bytes that are downloaded so far."""
         return os.fstat(self._descriptor).st_size
 
     def restart(self, mark: str) -> None:

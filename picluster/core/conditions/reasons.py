@@ -225,7 +225,6 @@ class Reason:
 
 
 def make_reason(code: Code, *values: object) -> Reason:
-    """Create a reason from a code and values, which are converted to strings."""
     return Reason(code, tuple(map(str, values)))
 
 

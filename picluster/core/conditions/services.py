@@ -155,7 +155,6 @@ def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Con
 
 
 def judge_service_severity(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:
-    """Return the severity with which the service's line in a table is shown."""
     if is_well(service):
         return WARNING if service.recent_crash else INFO
     if service.down_sites:

@@ -53,7 +53,6 @@ class Frame:
 
     @property
     def inner_width(self) -> int:
-        """The number of cells between the margins."""
         return max(0, self.width - 2 * MARGIN)
 
     def fit(self, text: str, width: int, align: Align = "left") -> str:
@@ -128,7 +127,6 @@ def _truncate(text: str, width: int, ellipsis: str) -> str:
 
 
 def _split_long_word(word: str, width: int) -> list[str]:
-    """Split a word into pieces of at most `width` cells."""
     pieces: list[str] = []
     while cell_len(word) > width > 1:
         piece = set_cell_size(word, width).rstrip()

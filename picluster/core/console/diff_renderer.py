@@ -79,7 +79,6 @@ class DiffRenderer:
         return "".join(self._apply_style(text, style) for text, style, _ in pieces)
 
     def _apply_style(self, text: str, style: Style | None) -> str:
-        """Wrap the text in the escape codes of its style, if it has one."""
         return style.render(text, color_system=self._color_system) if style else text
 
 

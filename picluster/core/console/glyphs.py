@@ -44,7 +44,6 @@ class Glyphs:
     only_ascii: bool
 
     def mark(self, severity: Severity) -> str:
-        """Return the symbol for this severity."""
         return {Severity.INFO: self.good, Severity.WARNING: self.attention, Severity.BAD: self.bad}[severity]
 
     def clean(self, text: str) -> str:

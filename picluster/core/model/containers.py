@@ -467,7 +467,6 @@ def derive_mirror_number(volume: str) -> int:
 
 
 def container_unit_name(service: str) -> str:
-    """Return the name of the systemd unit that runs the container of this service."""
     return f"container-{service}.service"
 
 

@@ -428,7 +428,6 @@ def slice_of(service: str) -> str:
 
 
 def drop_in_path(unit: str) -> str:
-    """Return the path of picluster's drop-in file for this systemd unit."""
     return f"/etc/systemd/system/{unit}.d/picluster.conf"
 
 

@@ -152,7 +152,6 @@ class NodeView(ReportWithNote):
         return NODE_CONDITIONS.get(self.state)
 
     def has_reason(self, code: Code) -> bool:
-        """Tell whether the node reports a reason with this code."""
         return any(reason.code is code for reason in self.reasons)
 
 
@@ -417,7 +416,6 @@ class ClusterSnapshot:
     """What the nodes announce by mDNS. `picluster.core.texts.links` puts these names into links."""
 
     def list_notices(self, code: Code) -> list[str]:
-        """Return the notices that have this code."""
         return [str(reason) for reason in self.notice_reasons if reason.code is code]
 
     def find_address(self, name: str | None) -> FloatingView | None:

@@ -62,7 +62,6 @@ class PipedChild:
         return output.replace(HIDDEN_MARK.encode(), b""), b""
 
     def answer(self, line: bytes) -> None:
-        """Write the answer to the command's question to its standard input."""
         assert self.process.stdin is not None
         self.is_secret = False
         with suppress(OSError):  # it has ended, which its exit code tells
@@ -182,7 +181,6 @@ class ChildCommand:
         return self._child.process.poll()
 
     def interrupt(self) -> None:
-        """Send the command Ctrl-C."""
         self._child.interrupt()
 
     def wait(self, emit: Callable[[str], None], ask: Ask) -> int:

@@ -32,7 +32,6 @@ def drop_forbidden_path_entries() -> None:
 
 
 def _is_forbidden(folder: str) -> bool:
-    """Tell whether this user lacks the permission to search the folder."""
     try:
         os.stat(os.path.join(folder, os.curdir))  # noqa: PTH116, PTH118  pathlib would drop the dot
     except OSError as error:

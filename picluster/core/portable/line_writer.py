@@ -36,7 +36,6 @@ class LineWriter:
             self._queue.put(line)
 
     def flush(self, timeout_s: float) -> None:
-        """Wait until all queued lines are written, at most for `timeout_s`."""
         written = threading.Event()
         self._queue.put(written)
         written.wait(timeout_s)

@@ -64,5 +64,4 @@ def connect_agent(path: str, timeout_s: float) -> AgentConnection:
 
 
 def _is_pipe(path: str) -> bool:
-    """Tell whether the path is that of a named pipe of Windows."""
     return path.replace("/", "\\").startswith(PIPE_PREFIX)

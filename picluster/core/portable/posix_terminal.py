@@ -82,7 +82,6 @@ class Terminal:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        """Restore the terminal and the previous signal handlers."""
         self._restore()
         for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
@@ -158,7 +157,6 @@ class Terminal:
         return self._decoder.feed(data)
 
     def _install_signal_handlers(self) -> None:
-        """Handle the signals for termination, stop, continuation and resizing, and remember the previous handlers."""
         handlers: dict[int, _Handler] = {
             signal.SIGTERM: self._on_end,
             signal.SIGHUP: self._on_end,

@@ -67,12 +67,10 @@ class Terminal:
         return is_console(0) and enable_escapes(1) and os.environ.get("TERM") != "dumb"
 
     def __enter__(self) -> Self:
-        """Switch to the alternate screen, and hide the cursor."""
         self.write(ENTER_FULL_SCREEN)
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Restore the normal screen and the cursor."""
         self.write(LEAVE_FULL_SCREEN)
 
     @property

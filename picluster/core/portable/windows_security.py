@@ -134,7 +134,6 @@ def _list_reader_sids(entries: Any) -> Iterator[str]:
 
 @cache
 def own_sid() -> str:
-    """Return the security identifier of the user who runs this program."""
     token = HANDLE()
     user = (c_void_p * 32)()  # TOKEN_USER begins with a pointer to the SID
     _require_success(_security.OpenProcessToken(HANDLE(THIS_PROCESS), TOKEN_QUERY, byref(token)))
@@ -146,7 +145,6 @@ def own_sid() -> str:
 
 
 def _format_sid(address: int) -> str:
-    """Convert the SID at this memory address to its text form, such as `S-1-5-18`."""
     text = LPWSTR()
     _require_success(_security.ConvertSidToStringSidW(c_void_p(address), byref(text)))
     try:

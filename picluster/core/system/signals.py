@@ -27,7 +27,6 @@ class Signals:
         self._previous_handlers = {number: signal.signal(number, self._record_order) for number in ORDERS_BY_SIGNAL}
 
     def fileno(self) -> int:
-        """Return a descriptor that becomes readable when a signal arrives."""
         return self._wake_reader.fileno()
 
     def take_orders(self) -> list[Order]:

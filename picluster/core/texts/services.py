@@ -183,7 +183,6 @@ def describe_takeover(takeover: Succession) -> str:
 
 
 def build_takeover_json(takeover: Succession) -> dict[str, Plain]:
-    """Return a service's successor and the result of its last rehearsal as JSON data."""
     verdict = takeover.verdict
     rehearsal = verdict.rehearsal if verdict else None
     return {

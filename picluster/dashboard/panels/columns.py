@@ -86,7 +86,6 @@ class Column:
         return min(max(len(self.title), longest), max(len(self.title), frame.inner_width // 4)) if longest else 0
 
     def describe(self, _frame: Frame) -> str:
-        """Return the column's heading."""
         return self.title
 
     def draw_cell(self, entry: NodeRow, width: int, frame: Frame) -> Iterable[Piece]:

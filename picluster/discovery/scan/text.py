@@ -51,7 +51,6 @@ class ScanResult:
     """The inventory as users type it."""
 
     def as_json(self) -> dict[str, object]:
-        """Return the result as the object that `picluster discover --json` prints."""
         return {
             "found": [machine_as_json(machine, step) for machine, step in zip(self.found, self.steps, strict=True)],
             "others": list(self.others),

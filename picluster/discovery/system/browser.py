@@ -122,7 +122,6 @@ async def _add_ipv4(network: AsyncZeroconf, infos: Sequence[ServiceInfo], second
 
 
 def _convert_service(info: ServiceInfo) -> MdnsService:
-    """Convert zeroconf's description of a service to a `MdnsService`."""
     return MdnsService(
         kind=info.type.removesuffix(DOMAIN),
         instance=info.name.removesuffix(f".{info.type}"),

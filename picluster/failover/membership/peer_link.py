@@ -356,7 +356,6 @@ class PeerLink:
 
     @property
     def has_left(self) -> bool:
-        """Whether the peer's last heartbeat announced that its agent stops."""
         return self.heartbeat is not None and self.heartbeat.leaving
 
     @property

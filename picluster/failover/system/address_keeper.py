@@ -430,7 +430,6 @@ class KernelAddressKeeper:
             self._neighbours.ask(interface, target, source)
 
     def _update_stale_filters(self) -> None:
-        """Update the ARP filter of each interface on which an address was taken or released."""
         while self._stale_filters:
             with suppress(KernelError):  # the interface may have been removed
                 self._update_filter(self._stale_filters.pop())

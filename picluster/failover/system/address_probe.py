@@ -56,7 +56,6 @@ class TcpProber:
         self._thread = threading.Thread(target=self._probe_until_stopped, name="prober", daemon=True)
 
     def now_ns(self) -> int:
-        """Return the present time on the clock of the probes."""
         return self._clock.now_ns()
 
     def probes(self, since_ns: int) -> list[Probe]:
@@ -77,7 +76,6 @@ class TcpProber:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        """Stop the probing thread, and close its sockets."""
         self._stopped.set()
         self._thread.join()
         for number in list(self._waiting):
@@ -114,7 +112,6 @@ class TcpProber:
             self._handle_outcome(number, outcome)
 
     def _wait_for_answers(self, timeout_ns: int) -> None:
-        """Wait up to `timeout_ns` for pending probes, and record the outcomes that arrive."""
         if not self._waiting:  # Windows cannot select among no sockets
             time.sleep(timeout_ns / 1e9)
             return
@@ -132,12 +129,10 @@ class TcpProber:
         self._close_probe(number)
 
     def _close_expired_probes(self, now_ns: int) -> None:
-        """Close the probes that have waited too long for an answer."""
         while self._waiting and now_ns - self._sent_ns[number := next(iter(self._waiting))] > PROBE_TIMEOUT_NS:
             self._close_probe(number)
 
     def _close_probe(self, number: int) -> None:
-        """Close the socket of the pending probe with this number."""
         connection = self._waiting.pop(number)
         if connection in self._selector.get_map():
             self._selector.unregister(connection)

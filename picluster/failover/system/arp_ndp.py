@@ -183,7 +183,6 @@ class RawSocket:
 
     @property
     def mac(self) -> bytes:
-        """The hardware address of the socket's interface."""
         return bytes(self.socket.getsockname()[4])
 
 

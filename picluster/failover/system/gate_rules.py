@@ -64,7 +64,6 @@ class Renewal:
 
 
 def _find_offsets(data: bytearray, mark: bytes) -> tuple[int, ...]:
-    """Return every offset at which `mark` occurs in the data."""
     return tuple(match.start() for match in re.finditer(re.escape(mark), data))
 
 

@@ -113,7 +113,6 @@ def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
 
 
 def _examine_clock() -> Finding:
-    """Return the finding on whether CLOCK_BOOTTIME can be read."""
     covers = "a lease expires while the machine sleeps, and setting the clock does not extend it"
     try:
         time.clock_gettime_ns(time.CLOCK_BOOTTIME)
@@ -123,7 +122,6 @@ def _examine_clock() -> Finding:
 
 
 def _examine_capabilities() -> Finding:
-    """Return the finding on whether this process has the Linux capabilities for holding addresses."""
     part = " and ".join(CAPABILITIES)
     covers = "the agent has the permissions it needs"
     try:
@@ -145,7 +143,6 @@ def _examine_netlink() -> Finding:
 
 
 def _examine_raw_sockets() -> Finding:
-    """Return the finding on whether a raw socket for ARP can be opened."""
     covers = "neighbours learn where an address has moved, and other machines that use it are detected"
     try:
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0).close()
@@ -216,7 +213,6 @@ MODULES_ADVICE = (
 
 
 def _examine_ruleset_generation() -> Finding:
-    """Return the finding on whether the generation number of the nftables ruleset can be read."""
     part = "numbered rulesets"
     covers = "a flushed ruleset is detected at the next renewal"
     try:

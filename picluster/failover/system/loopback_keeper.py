@@ -97,11 +97,9 @@ class LoopbackAddressKeeper:
         return True
 
     def let_go(self, floating: FloatingAddress) -> None:
-        """Close the address's port, if it is bound."""
         self._close_port(floating.name)
 
     def forget(self, floating: FloatingAddress) -> None:
-        """Close the port of an address that is no longer managed."""
         self._close_port(floating.name)
 
     def announce(self, floating: FloatingAddress) -> None:
@@ -120,7 +118,6 @@ class LoopbackAddressKeeper:
         self._gateway_answers.append(GatewayAnswered(number))
 
     def filenos(self) -> tuple[int, ...]:
-        """Return the descriptors of the bound ports."""
         return tuple(held_port.socket.fileno() for held_port in self._held_ports.values())
 
     def observations(self, _readable: Collection[int] = ALL_DESCRIPTORS, /) -> list[Observation]:
@@ -133,7 +130,6 @@ class LoopbackAddressKeeper:
         return answers
 
     def close(self) -> None:
-        """Close all bound ports."""
         for name in list(self._held_ports):
             self._close_port(name)
 
@@ -172,14 +168,12 @@ class LoopbackAddressKeeper:
 
     @staticmethod
     def _send_answer(server: socket.socket, answer: bytes, client: tuple[str, int]) -> None:
-        """Send the answer to a client, ignoring errors."""
         try:
             server.sendto(answer, client)
         except OSError:
             return  # the client counts the request as unanswered
 
     def _close_port(self, name: str) -> None:
-        """Close the port of the named address, if it is bound."""
         rented = self._held_ports.pop(name, None)
         if rented is not None:
             rented.socket.close()

@@ -137,5 +137,4 @@ def _match_translated(floating: FloatingAddress, direction: int) -> bytes:
 
 
 def _pad_interface_name(name: str) -> bytes:
-    """Return the name or type of an interface as bytes, padded with zeros to the kernel's length."""
     return name.encode().ljust(NAME_BYTES, b"\0")

@@ -40,7 +40,6 @@ class RelayedDatagrams:
 
     @property
     def port(self) -> int:
-        """The UDP port on which this agent listens."""
         return int(self._socket.getsockname()[1])
 
     def filenos(self) -> tuple[int, ...]:

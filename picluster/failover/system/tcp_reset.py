@@ -72,7 +72,6 @@ def local_address_filter(addresses: Collection[IPAddress]) -> bytes:
 
 
 def _build_destroy_request(connection: Connection) -> bytes:
-    """Return the body of the SOCK_DESTROY request that resets the connection."""
     return DESTROY.pack(connection.family, socket.IPPROTO_TCP, 0, CONNECTED) + connection.identity
 
 
@@ -117,5 +116,4 @@ class Connections:
         return ""
 
     def close(self) -> None:
-        """Close the netlink socket."""
         self._netlink.close()

@@ -97,7 +97,6 @@ class Tail:
 
     @classmethod
     def from_delays(cls, delays: Distribution, seconds: float) -> Tail:
-        """Estimate the tail of delays that were measured within `seconds`."""
         return cls(tuple(_find_thresholds(delays)), delays, seconds)
 
     def find_worst_threshold(self, delay_us: float) -> Threshold:

@@ -25,7 +25,6 @@ class Distribution:
 
     @property
     def count(self) -> int:
-        """The total number of measured durations."""
         return sum(occurrences for _, occurrences in self.buckets)
 
     def percentile_us(self, percent: float) -> int:
@@ -94,7 +93,6 @@ class VoterPath:
 
     @property
     def lost_percent(self) -> float:
-        """The percentage of the requests that this voter did not answer."""
         return 100 * (self.asked - self.answered) / self.asked if self.asked else 0.0
 
 
@@ -131,7 +129,6 @@ class Measurement:
 
     @property
     def lost_share(self) -> float:
-        """The share of rounds that were lost."""
         return self.failed / self.rounds if self.rounds else 1.0
 
     @property
@@ -141,5 +138,4 @@ class Measurement:
 
     @property
     def spacing_s(self) -> float:
-        """The average time between two rounds."""
         return self.seconds / self.rounds if self.rounds else self.seconds

@@ -160,5 +160,4 @@ def _describe_uncertainty(advice: Advice) -> Iterator[str]:
 
 
 def _find_worst_measurement(advice: Advice, forecast: Forecast) -> Measurement:
-    """Return the measurement of the worst node, on which the forecast rests."""
     return next(measurement for measurement in advice.measurements if measurement.node == forecast.reckoning.node)

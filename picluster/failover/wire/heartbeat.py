@@ -153,7 +153,6 @@ def _total_length(pieces: list[bytes]) -> int:
 
 
 def _prefix_with_count(pieces: list[bytes]) -> list[bytes]:
-    """Return the pieces, preceded by one byte with their number."""
     return [bytes((len(pieces),)), *pieces]
 
 

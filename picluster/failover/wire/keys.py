@@ -57,7 +57,6 @@ class Keyring:
 
     @property
     def ids(self) -> tuple[bytes, ...]:
-        """The public id of each key, in the order of the keys."""
         return tuple(key_id(key) for key in self.keys)
 
     @classmethod

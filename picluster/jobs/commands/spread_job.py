@@ -107,7 +107,6 @@ class Job:
         return estimate_speed_up([member.to_share(self._nodes.jobs) for member in self._nodes.members.values()], elapsed_s)
 
     def _build_progress(self) -> JobProgress:
-        """Return the present progress of the job and of each node, for display."""
         now_s = time.monotonic()
         nodes = []
         for member in self._nodes.members.values():

@@ -35,7 +35,6 @@ def has_run_directory() -> bool:
 
 
 def is_up() -> bool:
-    """Return whether a lab's daemon runs and answers requests."""
     try:
         ask_lab(do="status")
     except LabError:

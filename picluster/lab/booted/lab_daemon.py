@@ -187,7 +187,6 @@ class LabDaemon:
         return {"without_link": self._list_pis_without_link()}
 
     def _list_pis_without_link(self) -> list[Plain]:
-        """Return the names of the Pis whose switch port is off."""
         return [name for name in self._world.stack.names if name in self._world.disabled_ports]
 
     def _flash_and_boot(self, name: str, secrets_dir: str) -> None:
@@ -247,7 +246,6 @@ class LabDaemon:
         }
 
     def _build_pi_status(self, name: str) -> dict[str, Plain]:
-        """Return the name, power, agent's state, addresses and release of one Pi."""
         is_running = name in self._world.powered and name not in self._world.frozen
         state = self._world.state(name) if is_running else ""
         if name in self._world.frozen:

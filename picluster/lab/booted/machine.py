@@ -194,7 +194,6 @@ class Machine:
         self._group.remove()
 
     def _build_nspawn_options(self, network: NetworkNamespace) -> list[str]:
-        """Return the arguments with which systemd-nspawn boots this Pi in the given network namespace."""
         return [
             "--quiet",
             "--boot",

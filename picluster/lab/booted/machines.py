@@ -273,7 +273,6 @@ class MachineWorld(NamespaceWorld):
             _limit_link("eth0", slow=slow)
 
     def _write_shared_layer(self) -> None:
-        """Write the disk layer that all Pis share, with picluster and the responder."""
         disk.write_software(self._shared, SERVICE_PORT, self.stack.floating, self.hardware.systems)
 
     def _find_state_without_agent(self, name: str) -> str:  # noqa: ARG002  subclasses use the name

@@ -145,7 +145,6 @@ def ensure_root_system(emit: Callable[[str], None], system: System = LAB) -> Pat
 
 
 def repository_directory_of(system: System = LAB) -> Path:
-    """Return the directory of the apt repository beside the root system."""
     return cache_directory_of(system) / "packages"
 
 

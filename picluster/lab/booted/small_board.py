@@ -85,7 +85,6 @@ class SmallBoard:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop the thread that maintains the limits."""
         self._closed.set()
         self._thread.join()
 

@@ -118,7 +118,6 @@ class Keyboard:
         """Do nothing in the dashboard's periodic turn, since the demo has its own loop."""
 
     def press(self, key: str, _snapshot: ClusterSnapshot, _chosen: str) -> None:
-        """Pass a pressed key to the demo's operator, which carries it out."""
         self._operator.press(key)
 
 

@@ -127,7 +127,6 @@ def run_up(options: LabUpOptions) -> int:
 
 
 def run_down(_options: Options) -> int:
-    """End the running lab, or say that there is none."""
     become_root()
     print("the lab has been removed" if lab_client.take_down() else "no lab is running")
     return 0

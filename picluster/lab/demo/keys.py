@@ -83,7 +83,6 @@ class DemoOperator:
 
     @property
     def key_meanings(self) -> tuple[KeyMeaning, ...]:
-        """The keys of the demo, each with its label and explanation."""
         size = self._world.stack.size
         digits = f"1-{size}" if size < 10 else "1-9 0"
         return (
@@ -171,7 +170,6 @@ class DemoOperator:
 
     @property
     def wirings(self) -> dict[str, Wiring]:
-        """The LEDs of the Pis, by name."""
         return {node.name: wiring_of(node) for node in self._feed.inventory.nodes}
 
     def _suggest_key(self, snapshot: ClusterSnapshot) -> str:

@@ -233,7 +233,6 @@ class Process:
     # ── time and heartbeats ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _local_ns(self) -> int:
-        """Return the present time on this machine's own clock."""
         return self._clock.local_ns(self._timeline.now_ns)
 
     def _draw_delay_ns(self) -> int:

@@ -48,7 +48,6 @@ class PeerViews:
         """When the latest datagram of each node arrived."""
 
     def record_datagram(self, node: str, now_ns: int) -> None:
-        """Record that a datagram of any kind has arrived from the node."""
         self._heard_ns[node] = now_ns
 
     def record_heartbeat(self, node: str, now_ns: int, beat: Beat) -> bool:
@@ -308,7 +307,6 @@ class EffectRunner:
         self._order("power is off", notify_member)
 
     def _local_ns(self) -> int:
-        """Return the present time on this machine's own clock."""
         return self._clock.local_ns(self._timeline.now_ns)
 
     def _write_transcript(self, text: str) -> None:

@@ -198,7 +198,6 @@ class Faults:
         return process is not None
 
     def _crash_agent(self) -> bool:
-        """Crash a random machine's agent, and schedule its restart."""
         machine = self._pick_machine()
         machine.crash()
         self._timeline.call_later(self._draw_duration_ns() // self._chance.choice((4, 100)), machine.start)
@@ -221,12 +220,10 @@ class Faults:
         return machine.running
 
     def _restart_executor(self) -> bool:
-        """Let a random machine's executor hang and restart."""
         self._pick_machine().executor.restart()
         return True
 
     def _make_kernel_refuse(self) -> bool:
-        """Make a random machine's kernel refuse to take addresses for a while."""
         machine = self._pick_machine()
 
         def end_refusal() -> None:
@@ -272,7 +269,6 @@ class Faults:
         return self._cut_links([(first, second), (second, first)])
 
     def _pick_link(self) -> Link:
-        """Return the names of two different random nodes."""
         first = self._pick_machine().name
         return first, self._chance.choice([name for name in self._names if name != first])
 

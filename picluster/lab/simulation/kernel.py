@@ -33,15 +33,12 @@ class Kernel:
         return until_ns
 
     def let_go(self, address: str) -> None:
-        """Close the address's gate now."""
         self._open_until_ns.pop(address, None)
 
     def is_open(self, address: str, now_ns: int) -> bool:
-        """Return whether the address's gate is open, so that this machine answers for the address."""
         return now_ns < self._open_until_ns.get(address, 0)
 
     def open_addresses(self, now_ns: int) -> tuple[str, ...]:
-        """Return the addresses whose gates are open at this true time."""
         return tuple(address for address, until_ns in self._open_until_ns.items() if now_ns < until_ns)
 
     @property

@@ -53,7 +53,6 @@ class Machine:
 
     @property
     def running(self) -> bool:
-        """Whether the agent's process runs."""
         return self.process is not None
 
     @property

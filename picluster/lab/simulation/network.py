@@ -49,7 +49,6 @@ class Network:
             self._cuts[link] = self._cuts.get(link, 0) + 1
 
     def repair(self, links: Iterable[tuple[str, str]]) -> None:
-        """Undo one cut of each of these directed links."""
         for link in links:
             self._cuts[link] = max(0, self._cuts.get(link, 0) - 1)
 

@@ -261,7 +261,6 @@ class RecoveryCheck:
         )
 
     def _is_any_agent_delayed(self) -> bool:
-        """Return whether any agent's process is suspended between two steps."""
         return any(machine.process is not None and machine.process.busy for machine in self._machines.values())
 
     def _available_candidates_of(self, floating: FloatingAddress) -> list[str]:

@@ -53,7 +53,6 @@ class Report:
 
     @property
     def virtual_hours(self) -> float:
-        """The simulated time of all simulations together, in hours."""
         return self.lasted_ns / NANOSECONDS_PER_HOUR
 
 
@@ -88,7 +87,6 @@ def simulate_seeds(first: int, seeds: int, jobs: int | None = None, **kind: Unpa
 
 
 def format_report(report: Report, **kind: Unpack[SimulationKind]) -> str:
-    """Return the report as text, with the command that repeats each failed simulation."""
     lines = [
         f"{report.seeds} worlds, {report.virtual_hours:.2f} virtual hours",
         "",
@@ -114,7 +112,6 @@ def format_report(report: Report, **kind: Unpack[SimulationKind]) -> str:
 
 
 def as_dictionary(report: Report) -> dict[str, object]:
-    """Return the report as a dictionary that can be printed as JSON."""
     longest = report.longest_dark
     return {
         "worlds": report.seeds,

@@ -160,7 +160,6 @@ class Executor:
         self._check_services()
 
     def _check_services(self) -> None:
-        """Check all services, act where needed, and schedule the next check."""
         now_ns = self._timeline.now_ns
         if now_ns < self._frozen_until_ns:
             return
@@ -177,7 +176,6 @@ class Executor:
             self._check_services()
 
     def _build_unit_views(self) -> dict[str, UnitView]:
-        """Return the state and processes of each service's unit, as the rules see them."""
         return {
             name: UnitView(program.state, frozenset({program.pid} if program.alive else ()), frozen=program.frozen)
             for name, program in self._programs.items()

@@ -32,7 +32,6 @@ class Timeline:
         heapq.heappush(self._heap, (max(true_ns, self.now_ns), self._scheduled_count, action, arguments))
 
     def call_later(self, delay_ns: int, action: Callable[..., object], *arguments: Any) -> None:
-        """Schedule a call of the action after this delay in true time."""
         self.call_at(self.now_ns + delay_ns, action, *arguments)
 
     def cancel(self, actions: Iterable[Callable[..., object]]) -> None:
@@ -83,7 +82,6 @@ class DriftingClock:
         self._rate = rate
 
     def local_ns(self, true_ns: int) -> int:
-        """Return what the clock shows at this true time."""
         return (true_ns - self._started_ns) * self._rate // BILLION
 
     def true_ns(self, local_ns: int) -> int:

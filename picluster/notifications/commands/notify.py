@@ -87,7 +87,6 @@ class AskNotifier(SoftwareRequest[Status]):
         return not self.sends_test
 
     def read(self, reply: Reply) -> Status:
-        """Parse the reply as the notifier's status."""
         return reply.read(Status)
 
 

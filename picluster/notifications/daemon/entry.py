@@ -246,7 +246,6 @@ class NotifierRun:
         self._writer.put(self._stored)
 
     def _now_s(self) -> float:
-        """Return the seconds since the boot."""
         return self._clock.now_ns() / NS_PER_S
 
 

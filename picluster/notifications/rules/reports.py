@@ -72,7 +72,6 @@ class Report:
 
 
 def notifier_port_of(node: Node) -> int:
-    """Return the UDP port of the node's notifier."""
     return node.port + PORT_STEP
 
 

@@ -64,7 +64,6 @@ def open_first_device(devices: Sequence[str]) -> int:
 
 
 def pack_firmware_command(command: str) -> bytes:
-    """Return the binary mailbox message that carries a `vcgencmd` command to the firmware."""
     return MESSAGE.pack(MESSAGE.size, 0, COMMAND_TAG, LONGEST_COMMAND, 0, 0, command.encode(), 0)
 
 

@@ -250,11 +250,9 @@ class Addresses:
         return has_seen_removal
 
     def list_added(self) -> list[FloatingAddress]:
-        """Return the floating addresses that this agent has added to interfaces."""
         return [entry.floating for entry in self._configured.values()]
 
     def own_macs(self) -> set[str]:
-        """Return the hardware addresses of all of this machine's interfaces."""
         return {link.mac for link in self._list_links()} - {""}
 
     def interfaces(self) -> tuple[NetworkInterface, ...]:

@@ -139,7 +139,6 @@ class PageServer:
         self._wake_up()
 
     def _wake_up(self) -> None:
-        """Interrupt the server loop's wait for sockets."""
         with suppress(OSError):  # a byte waits already, or the server has ended
             self._wake_writer.send(b".")
 

@@ -250,7 +250,6 @@ class Links:
         return INTERFACE.pack(socket.AF_UNSPEC, 0, self.state(name).index, flags or 0, mask)
 
     def _encode_address_request(self, name: str, address: str) -> bytes:
-        """Encode the body of a request that adds this address to the named interface, or removes it."""
         interface = ipaddress.ip_interface(address)
         family = socket.AF_INET if interface.version == 4 else socket.AF_INET6
         body = ADDRESS.pack(family, interface.network.prefixlen, IFA_F_NODAD, 0, self.state(name).index)

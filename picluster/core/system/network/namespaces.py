@@ -223,7 +223,6 @@ class NetworkNamespace:
 
     @classmethod
     def current(cls) -> Self:
-        """Open the network namespace that this thread is in."""
         return cls(os.open(OWN_NETWORK, os.O_RDONLY | os.O_CLOEXEC))
 
     def fileno(self) -> int:

@@ -103,7 +103,6 @@ def encode_message(kind: int, flags: int, body: bytes, sequence: int = 0) -> byt
 
 
 def split_messages(data: memoryview) -> Iterator[Message]:
-    """Split a datagram from the kernel into its messages."""
     offset = 0
     while offset + HEADER.size <= len(data):
         length, kind, flags, sequence, _ = HEADER.unpack_from(data, offset)

@@ -284,7 +284,6 @@ def new_rule(family: int, table: str, chain_name: str, *expressions: bytes) -> b
 
 
 def _encode_expression(name: str, *inner: bytes) -> bytes:
-    """Encode one expression of a rule from its name, such as `cmp`, and its attributes."""
     return encode_nested(NFTA_LIST_ELEM, encode_string(NFTA_EXPR_NAME, name), encode_nested(NFTA_EXPR_DATA, *inner))
 
 
