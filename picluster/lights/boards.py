@@ -126,7 +126,8 @@ class Wiring:
     @property
     def wired_parts(self) -> tuple[str, ...]:
         """The parts of the companion that use GPIO pins."""
-        return (LEDS_PART,) * self.has_wired_leds + (BUTTON_PART,) * (self.button is not None)
+        is_wired = {LEDS_PART: self.has_wired_leds, BUTTON_PART: self.button is not None}
+        return tuple(part for part in is_wired if is_wired[part])
 
     @property
     def needs_pins(self) -> bool:

@@ -66,7 +66,8 @@ def list_headlines(snapshot: ClusterSnapshot) -> tuple[Outlook, ...]:
     is_all_running = not settled and 0 < len(workloads) == len(list_workloads(snapshot))
     if moves:
         return Outlook(Severity.INFO, "MOVED", " ".join(story)), outlook
-    return Outlook(Severity.INFO, "OK", " ".join([*story, *["Everything is running."] * is_all_running])), outlook
+    sentences = [*story, "Everything is running."] if is_all_running else story
+    return Outlook(Severity.INFO, "OK", " ".join(sentences)), outlook
 
 
 def _describe_crashes(workloads: Sequence[Workload]) -> str:
