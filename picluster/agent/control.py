@@ -204,7 +204,7 @@ class ControlServer:
                 agent.data.receive_backup(now_ns, request)
             case requests.Rehearse() | requests.Rehearsed() | requests.Rehearsing():
                 agent.services.outbox.has_data_news |= agent.services.rehearsals.receive(now_ns, request)
-            case requests.Witnessed():
+            case requests.ProbeResults():
                 agent.services.outbox.has_data_news |= agent.services.reachability.receive_own(now_ns, request)
             case requests.SitesDown(urls):
                 agent.services.outbox.has_news |= agent.services.reporter.receive_down_sites(

@@ -246,7 +246,7 @@ class Rehearsing(Request, do="rehearsing"):
     """Apps that other nodes should take over instead."""
 
 
-class Witnessed(Request, do="witnessed"):
+class ProbeResults(Request, do="witnessed"):
     """Report on which other nodes a client's way was tried, and where it has failed (`DataReports`)."""
 
     nodes: tuple[str, ...] = ()

@@ -97,7 +97,8 @@ def test_a_stream_that_was_closed_ends_nothing() -> None:
 def test_a_stream_that_blocks_keeps_neither_the_agent_nor_its_end_waiting() -> None:
     """A pipe that nobody reads, and more events than the journal keeps. Would it wait, this would take for ever."""
     program = (
-        "import sys; from picluster.agent.journal import *; from picluster.core.model.events import *; journal = EventWriter();"
+        "import sys; from picluster.agent.journal import *; from picluster.core.model.events import *;"
+        "journal = EventWriter();"
         "event = Event(EventKind.STARTED, Severity.INFO, 'x' * 200);"
         f"[journal.log(event) for _ in range({2 * MAX_QUEUED_LINES})]; journal.close(); print('ended')"
     )

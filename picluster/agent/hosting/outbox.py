@@ -14,6 +14,6 @@ class Outbox:
     has_new_run: bool = False
     """Whether a unit has become active. The companion has to know that at once, since it begins to check the service."""
     has_data_news: bool = False
-    """Whether peers should have the report on data, rehearsals and the witness before its time."""
+    """Whether peers should have the report on data, rehearsals and probes before its time."""
     next_repeat_ns: int = 0
     """When the requests to the executor are sent again; 0 makes them due."""

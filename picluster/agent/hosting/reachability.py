@@ -1,13 +1,13 @@
 """What other nodes say of a client's way to this node's services, and what this node says of theirs.
 
-The companions try these ways (`picluster.services.probes`). A way is blocked only if every witness that can tell says so.
+The companions try these ways (`picluster.services.probes`). A way is blocked only if every peer that can tell says so.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from picluster.agent.requests import Witnessed
+from picluster.agent.requests import ProbeResults
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
@@ -25,14 +25,14 @@ CONTAINERS = ""
 class Reachability:
     def __init__(self, node: str) -> None:
         self._node = node
-        self._own = Witnessed()
+        self._own = ProbeResults()
         self._own_until_ns = 0
         self._verdicts: dict[str, tuple[int, set[str], set[str]]] = {}
-        """Until when each witness is believed, and the ways to this node that it finds blocked or undecided."""
+        """Until when each peer is believed, and the ways to this node that it finds blocked or undecided."""
         self._blocked_ns: dict[str, int] = {}
         """Since when each way is blocked."""
 
-    def receive_own(self, now_ns: int, report: Witnessed) -> bool:
+    def receive_own(self, now_ns: int, report: ProbeResults) -> bool:
         """Store the companion's report, and return whether peers should be told at once."""
         is_news = report != self._own
         self._own = report

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from picluster.agent.hosting.reachability import CONTAINERS
-from picluster.agent.requests import Witnessed
+from picluster.agent.requests import ProbeResults
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service, ServiceState
@@ -93,7 +93,7 @@ class Prober:
         """Whether a way has been silent, but not often enough to call it blocked."""
         return any(count < FAILURES for count in self._failures.values())
 
-    def try_ways(self, ways: Collection[Way]) -> Witnessed:
+    def try_ways(self, ways: Collection[Way]) -> ProbeResults:
         """Probe the ways. A silent one is undecided if this node may be the cause: a probe did not leave it, or the control
         port is silent too."""
         answers = self._knock({place for way in ways for place in way.places})
@@ -105,4 +105,4 @@ class Prober:
         nodes = {way.node for way in ways if way in blocked or way not in unanswered}
         unreached = (name for name, count in self._failures.items() if count >= FAILURES)
         undecided = {way.name for way in unanswered if way not in blocked and way.node in nodes}
-        return Witnessed(tuple(sorted(nodes)), tuple(sorted(unreached)), tuple(sorted(undecided)))
+        return ProbeResults(tuple(sorted(nodes)), tuple(sorted(unreached)), tuple(sorted(undecided)))

@@ -7,7 +7,7 @@ import pytest
 
 from picluster.agent.hosting.reachability import PEER_KEPT_NS, REPAIR_NS, Reachability
 from picluster.agent.observation.snapshot_builder import _build_service_node_view
-from picluster.agent.requests import Witnessed
+from picluster.agent.requests import ProbeResults
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.messages import DataReports, Envelope, Services
 from picluster.core.model.services import ServiceReport
@@ -81,9 +81,9 @@ def test_after_an_undone_change_the_ports_that_run_are_probed(keys, running):
 @pytest.mark.parametrize(
     ("open_ports", "verdict"),
     [
-        ({443}, Witnessed(("pi1",))),
-        ({7654}, Witnessed(("pi1",), ("pi1/wiki",))),
-        (set(), Witnessed()),
+        ({443}, ProbeResults(("pi1",))),
+        ({7654}, ProbeResults(("pi1",), ("pi1/wiki",))),
+        (set(), ProbeResults()),
     ],
 )
 def test_a_way_is_blocked_only_if_it_stays_silent_while_its_node_answers(open_ports, verdict):
@@ -97,7 +97,7 @@ def test_a_prober_that_cannot_tell_leaves_the_verdict_to_the_others():
     decoy = Way("pi1", "", "192.0.2.11", (DECOY_PORT,), 7654)
     prober = Prober(lambda places: {place: True for place in places if place[1] in (DECOY_PORT, 7654)})
     *_, verdict = (prober.try_ways([WAY, decoy]) for _ in range(FAILURES))
-    assert verdict == Witnessed(("pi1",), (), ("pi1/wiki",))
+    assert verdict == ProbeResults(("pi1",), (), ("pi1/wiki",))
     hardened = Reachability("pi2")
     hardened.receive_own(0, verdict)
     holder = Reachability("pi1")
