@@ -63,7 +63,6 @@ def format_report_event(record: EventRecord) -> str:
 
 
 def build_daemon_log_command(lines: int) -> str:
-    """Return the journalctl command that prints the last lines of all picluster daemons as JSON."""
     units = " ".join(f"--unit={unit}" for unit in UNITS)
     return f"journalctl {units} --no-pager --quiet --output=json --lines={lines}"
 

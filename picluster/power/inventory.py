@@ -56,7 +56,6 @@ def _is_on_same_outlet(node: Node, other: Node) -> bool:
 
 
 def complete_inventory(root: Table, inventory: Inventory) -> Inventory:
-    """Return the inventory with the key `fence` of each floating address read and checked."""
     nodes = {node.name: node for node in inventory.nodes}
     addresses = apply_fence_keys(inventory.configuration.addresses, root.named_sections("addresses", "web"), nodes)
     return replace(inventory, configuration=replace(inventory.configuration, addresses=addresses))

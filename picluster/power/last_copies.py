@@ -93,7 +93,6 @@ class AwaitLastCopies(CommandRequest[None]):
     volumes: tuple[str, ...]
 
     def command(self) -> str:
-        """Return the shell loop that waits until the closing notes of all volumes are empty."""
         notes = shlex.join(f"{NOTES_DIR}/{closing_note_name(volume)}.note" for volume in self.volumes)
         return f"while grep -qs . {notes}; do sleep 0.2; done"
 

@@ -52,8 +52,6 @@ FAILED_S = 20
 
 @frozen_dataclass
 class UpdateSurvey:
-    """The state of one node before the update."""
-
     updates: PendingUpdates
     cluster: ClusterSnapshot | None
     """The cluster as the node's agent sees it, or None if the agent does not answer."""
@@ -182,7 +180,6 @@ class SystemUpdate:
         report = self._cluster.make_stage_reporter(node.name)
 
         def find_obstacles(status: AgentStatus) -> dict[str, str]:
-            """Return the reason why the node's addresses cannot move yet, as a mapping that is empty if they can."""
             return {"": obstacle} if (obstacle := explain_why_node_is_needed(inventory, status.cluster, node.name)) else {}
 
         initial_status = self._wait_until_resolved(node, find_obstacles, SETTLE_TIMEOUT_S, "left unchanged")
@@ -273,7 +270,6 @@ class SystemUpdate:
         raise ProvisionError(f"{state}, but {'; '.join(dict.fromkeys(open_problems.values()))}. {advice}")
 
     def _fetch_status(self, node: Node) -> AgentStatus | None:
-        """Return the status of a node's agent, or None if it does not answer."""
         with suppress(ControlError):
             return self._cluster.fetch_status(node.name)
         return None
@@ -288,5 +284,4 @@ class SystemUpdate:
 
 
 def _get_node_state(status: AgentStatus) -> NodeState | None:
-    """Return the state that an agent reports for its own node, or None if it reports none."""
     return next((view.state for view in status.cluster.nodes if view.name == status.node), None)

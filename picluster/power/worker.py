@@ -36,7 +36,7 @@ CONFIRM_S = 2.0
 POLL_S = 0.05
 
 
-class Outlet(Protocol):
+class TimedOutlet(Protocol):
     """A plug with a timer of its own, as in `picluster.power.system.plugs`. Each method raises PowerError."""
 
     def is_on(self) -> bool: ...
@@ -51,7 +51,7 @@ class Fencing:
     and raises PiclusterError if none is known.
     """
 
-    def __init__(self, outlet_of: Callable[[str], Outlet], empty_s: float = DISCHARGE_S) -> None:
+    def __init__(self, outlet_of: Callable[[str], TimedOutlet], empty_s: float = DISCHARGE_S) -> None:
         self._outlet_of = outlet_of
         self._discharge_s = empty_s
         self._silent_nodes: deque[str] = deque()
@@ -66,7 +66,6 @@ class Fencing:
             self._silent_nodes.append(str(event.get("node")))
 
     def fence_queued_nodes(self, agent: AgentClient) -> None:
-        """Switch off nodes as requested, until the companion stops."""
         while not agent.ended:
             if self._silent_nodes:
                 self._fence_node(self._silent_nodes.popleft(), agent)
@@ -88,7 +87,7 @@ class Fencing:
         with suppress(ControlError):
             agent.ask(PowerIsOff(node, problem))
 
-    def _wait_until_off(self, outlet: Outlet, agent: AgentClient) -> None:
+    def _wait_until_off(self, outlet: TimedOutlet, agent: AgentClient) -> None:
         """Wait until the outlet reports that it is off. Raises PowerError after `CONFIRM_S`."""
         deadline_s = time.monotonic() + CONFIRM_S
         while outlet.is_on():

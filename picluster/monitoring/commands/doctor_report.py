@@ -53,11 +53,9 @@ class ReadDaemonLog(CommandRequest[list[str]]):
     rights = Rights.JOURNAL
 
     def command(self) -> str:
-        """Return the shell command that prints the latest journal lines of picluster's daemons."""
         return build_daemon_log_command(READ_LINES)
 
     def read(self, reply: Reply) -> list[str]:
-        """Return the lines of the reply that show starts and crashes."""
         return list(extract_crash_lines(reply.lines))
 
 
@@ -106,7 +104,6 @@ def build_report_text(
 
 
 def _is_valid_inventory(path: Path) -> bool:
-    """Return whether the inventory at `path` loads without a mistake."""
     with suppress(InventoryError):
         return bool(load(read_document(path).text, str(path)))
     return False
@@ -118,7 +115,6 @@ def _omit_sentence(_sentence: str) -> str:
 
 
 def _describe_node(examined: ExaminedNode) -> str:
-    """Return one line with the node's board, memory, free space, operating system and software versions."""
     facts = examined.facts
     free_size = format_size(facts.free_bytes)
     board = f"{facts.model or 'unknown board'}, {format_size(facts.memory_bytes)} of memory, {free_size} free on the card"
@@ -127,7 +123,6 @@ def _describe_node(examined: ExaminedNode) -> str:
 
 
 def _describe_services(inventory: Inventory) -> Iterator[str]:
-    """Yield one line for each service, with its image or unit, its run mode and its volumes."""
     for service in inventory.services:
         volumes = "".join(f", volume {volume.name} on {' '.join(volume.nodes)}" for volume in service.volumes)
         program = service.container.image if service.container else service.unit

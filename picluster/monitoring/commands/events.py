@@ -210,7 +210,6 @@ class EventPrinter(QuietWatcher):
         )
 
     def _print_events(self, events: Iterable[EventRecord]) -> None:
-        """Print each event on one line, as text or as JSON."""
         for record in events:
             if self._json:
                 print(json.dumps(as_json(record)), flush=True)

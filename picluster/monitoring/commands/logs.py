@@ -28,7 +28,6 @@ class JournalStream(CommandRequest[int]):
     is_stream = True
 
     def read(self, reply: Reply) -> int:
-        """Return the exit code of the command."""
         return reply.code
 
 
@@ -46,7 +45,6 @@ class StreamLog(JournalStream):
     selection: LogOptions
 
     def command(self) -> str:
-        """Return the journalctl command that prints the selected lines."""
         since = self.selection.since
         lines = self.selection.lines
         if lines is None:

@@ -39,7 +39,6 @@ def make_readings_check(*names: str) -> CheckFunction:
 
 @for_each_node
 def check_sensors(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
-    """Check that a companion reads the node's sensors."""
     if not examined.sensed:
         yield unknown(
             "the companion is not reading them, so heat, voltage and memory could not be checked",
@@ -62,7 +61,6 @@ def check_companion(examined: ExaminedNode, _evidence: Evidence) -> Iterator[Fin
 
 
 def _judge_readings(examined: ExaminedNode, evidence: Evidence) -> tuple[Reading, ...]:
-    """Return the node's sensor readings, each with its verdict."""
     timing = evidence.inventory.configuration.timing if evidence.inventory is not None else Timing()
     return judge(examined.vitals, timing.slack_ms)
 

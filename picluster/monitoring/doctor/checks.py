@@ -15,8 +15,6 @@ from picluster.monitoring.doctor.findings import CheckFunction, Finding
 
 @frozen_dataclass
 class Check:
-    """One check of `picluster doctor`."""
-
     name: str
     """The name in the report. It never changes, since programs may search for it."""
     group: str
@@ -177,23 +175,18 @@ def all_checks() -> tuple[Check, ...]:
 
 @frozen_dataclass
 class Diagnosis:
-    """The findings of one check."""
-
     check: Check
     findings: tuple[Finding, ...]
 
     def findings_with(self, *verdicts: Rating) -> tuple[Finding, ...]:
-        """Return the findings that have one of these verdicts."""
         return tuple(finding for finding in self.findings if finding.verdict in verdicts)
 
 
 def run_checks(evidence: Evidence) -> tuple[Diagnosis, ...]:
-    """Run all checks on the evidence, and return a diagnosis for each check that applies."""
     return tuple(_generate_diagnoses(evidence))
 
 
 def _generate_diagnoses(evidence: Evidence) -> Iterator[Diagnosis]:
-    """Run each check, and yield its diagnosis if it has any findings."""
     for check in all_checks():
         if findings := tuple(check.look(evidence)):
             yield Diagnosis(check, findings)

@@ -68,7 +68,6 @@ def check_host_keys(evidence: Evidence) -> Iterator[Finding]:
 
 @for_each_node
 def check_agent(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
-    """Check that the node's agent is installed, runs and answers."""
     unit = examined.facts.units.get(AGENT)
     if examined.facts.agent is not None:
         yield good("runs")
@@ -109,7 +108,6 @@ def check_versions(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _build_upgrade_command(evidence: Evidence) -> str:
-    """Return the `picluster upgrade` command for this inventory."""
     return f"picluster upgrade {evidence.place}".rstrip()
 
 
@@ -186,7 +184,6 @@ def check_addresses_held(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _build_logs_command(evidence: Evidence) -> str:
-    """Return the command that shows the agents' logs."""
     return f"picluster logs -i {evidence.place}" if evidence.place else "journalctl -u picluster"
 
 

@@ -60,8 +60,6 @@ QUESTION = FactsQuery(
 
 @frozen_dataclass
 class ExaminedNode:
-    """One node that was examined."""
-
     node: str
     """The node's name in the inventory, or its host name if there is no inventory."""
     facts: Facts
@@ -87,7 +85,6 @@ class ExaminedNode:
 
     @property
     def macs(self) -> frozenset[str]:
-        """The MAC addresses of all of the node's interfaces."""
         return frozenset(interface.mac for interface in self.facts.interfaces)
 
     @property
@@ -103,8 +100,6 @@ class ExaminedNode:
 
 @frozen_dataclass
 class Unreached:
-    """A node that could not be examined."""
-
     why: str
     distrusted: bool = False
     """Whether something answers there, with another host key than the node's."""
@@ -128,8 +123,6 @@ class Network:
 
 @frozen_dataclass
 class SecretsState:
-    """How the cluster's secrets are stored."""
-
     directory: str
     problem: str = ""
     """Why the secrets cannot be used as they are; empty if they can."""
@@ -158,8 +151,6 @@ class Gatherer:
 
 @frozen_dataclass
 class Evidence:
-    """Everything that the checks may use."""
-
     patients: Sequence[ExaminedNode]
     """The nodes that were examined."""
     inventory: Inventory | None = None
@@ -241,7 +232,6 @@ def build_examined_node(node: str, examination: Examination) -> ExaminedNode:
 
 
 def _extract_vitals(facts: Facts) -> Vitals:
-    """Return the few vitals that the facts contain: read-only disk, clock synchronisation and uptime."""
     return Vitals(disk_read_only=facts.read_only, clock_synchronised=facts.synchronised, uptime_s=int(facts.uptime_s))
 
 

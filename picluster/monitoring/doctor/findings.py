@@ -16,8 +16,6 @@ from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 
 @frozen_dataclass
 class Finding:
-    """One result of a check."""
-
     verdict: Rating
     seen: str
     """The evidence, in words."""
@@ -90,7 +88,6 @@ def for_each_node(check_node: Callable[[ExaminedNode, Evidence], Iterable[Findin
     `check_node` is called with the node and all evidence."""
 
     def check_all_nodes(evidence: Evidence) -> Iterator[Finding]:
-        """Run the check on each node, and yield its findings with the node's name."""
         for examined in evidence.patients:
             yield from (replace(finding, about=examined.node) for finding in check_node(examined, evidence))
 

@@ -74,7 +74,6 @@ def format_diagnoses(
 
 
 def as_json(diagnoses: Sequence[Diagnosis]) -> dict[str, object]:
-    """Return all findings and their counts by verdict, as a dictionary for `--json`."""
     counts = _count_verdicts(diagnoses)
     return {
         "checks": len(diagnoses),
@@ -141,12 +140,10 @@ def _format_details(
 
 
 def _fill_in_command(finding: Finding, nodes: Sequence[str]) -> str:
-    """Return the finding's command with these nodes in place of the placeholder."""
     return finding.command.replace(NODES, ",".join(nodes))
 
 
 def _count_verdicts(diagnoses: Sequence[Diagnosis]) -> Counter[Rating]:
-    """Count the findings of all checks by verdict."""
     return Counter(finding.verdict for diagnosis in diagnoses for finding in diagnosis.findings)
 
 

@@ -20,8 +20,6 @@ from picluster.monitoring.history.holders import Span, State, collect_takeovers,
 
 @frozen_dataclass
 class Availability:
-    """The availability of one address in a period."""
-
     address: str
     spans: tuple[Span, ...]
     """The whole period, without gaps."""
@@ -50,7 +48,6 @@ class Availability:
 
     @property
     def longest_outage(self) -> Span | None:
-        """The longest outage; None if there was none."""
         return max(self.outages, key=lambda span: span.length_us, default=None)
 
     @property

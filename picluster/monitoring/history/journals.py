@@ -35,8 +35,6 @@ CLOCK_TOLERANCE_US = US_PER_S
 
 @frozen_dataclass
 class NodeHistory:
-    """The events that were read from one node."""
-
     told: tuple[EventRecord, ...]
     asked_us: int
     """When the node was asked, by this machine's clock, since 1970."""
@@ -55,8 +53,6 @@ class ClusterHistory:
 
 
 class ReadJournalEvents(CommandRequest[tuple[str, ...]]):
-    """Read the journal's entries that are events."""
-
     rights = Rights.JOURNAL
     timeout_s = READ_HISTORY_S
 

@@ -36,7 +36,6 @@ STYLE = """\
 
 
 def draw_timelines_svg(availabilities: Sequence[Availability]) -> str:
-    """Return an SVG file with the timelines of the addresses, one below the other."""
     lines: list[str] = []
     top = 0
     for availability in availabilities:
@@ -47,7 +46,6 @@ def draw_timelines_svg(availabilities: Sequence[Availability]) -> str:
 
 
 def _draw_address(availability: Availability, top: int) -> Iterator[str]:
-    """Yield the SVG elements of one address's heading and timeline, starting at the height `top`."""
     spans = availability.spans
     headline, *details = summarise_availability(availability)
     yield svg_text(16, top + 22, availability.address, "title")

@@ -34,7 +34,6 @@ class Measure:
     """The mask of the one bit of the field that counts; None if the whole field does."""
 
     def read_value(self, vitals: Vitals) -> float | None:
-        """Return this metric's value from the vitals, in the metric's unit, or None if the board has no such reading."""
         value = getattr(vitals, self.field)
         if value is None:
             return None

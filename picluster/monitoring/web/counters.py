@@ -66,7 +66,6 @@ class MoveCounters:
 
     @property
     def moves(self) -> Mapping[str, int]:
-        """The number of moves of each floating address, by name."""
         return {name: count.moves for name, count in self._counts.items()}
 
     @property
@@ -104,7 +103,6 @@ class MoveCounters:
                     self._services[service.name] = ServiceCount(previous.moves + (previous.node not in {"", node}), node)
 
     def export_counts(self, now_s: float) -> Plain:
-        """Return the counters as plain data for other nodes."""
         addresses = {
             name: replace(count, last=count.last and replace(count.last, ago_s=now_s - self._moved_s[name]))
             for name, count in self._counts.items()

@@ -56,7 +56,6 @@ EXITS: Mapping[str, tuple[str, Callable[[Exit], float | None]]] = {
 
 
 def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> Iterator[Family]:
-    """Yield all metrics that `/metrics` serves for this snapshot."""
     make_labels = partial(_make_labels, snapshot.cluster)
     cluster_labels = make_labels()
     yield _make_gauge(

@@ -76,7 +76,6 @@ class Routes:
             self._snapshot_and_count()
 
     def adopt_counters(self, peer_counts: Plain) -> None:
-        """Adopt the counters from another node's `/counters.json`."""
         self._move_counters.adopt_counts(peer_counts, self._now_s())
 
     def _snapshot_and_count(self) -> ClusterSnapshot:
@@ -121,7 +120,6 @@ class Routes:
         return Page(format_metrics(build_cluster_metrics(self._snapshot_and_count(), self._move_counters)), CONTENT_TYPE)
 
     def _serve_counters(self) -> Page:
-        """Return the current move counters as a JSON page for the other nodes, which adopt higher counts."""
         self._snapshot_and_count()
         return _make_json_page(self._move_counters.export_counts(self._now_s()))
 

@@ -71,12 +71,10 @@ def join_markup(*pieces: str | None) -> Markup:
 
 
 def lamp_classes(light: Light) -> str:
-    """Return the CSS classes for a lamp with this light's colour and blink pattern."""
     return f"lamp {light.colour.value} {light.pattern.name.lower()}" if light.colour else "lamp dark"
 
 
 def lamp_styles() -> str:
-    """Return the CSS animations for all blinking patterns of lamps."""
     return "".join(_build_blink_css(pattern) for pattern in Pattern if pattern.blinks)
 
 
@@ -95,7 +93,6 @@ def _list_blink_phases(pattern: Pattern) -> Iterator[tuple[float, bool]]:
 
 
 def render_whole_page(main: Markup) -> str:
-    """Return the complete HTML document, with styles and script, around the element `main`."""
     style = shipped("page.css") + lamp_styles()
     script = shipped("page.js")
     head = element(
@@ -228,7 +225,6 @@ def _render_last_move(workload: Workload) -> Markup | None:
 
 
 def _render_nodes(snapshot: ClusterSnapshot) -> Markup:
-    """Render the list of nodes, each with the lamp that its board shows."""
     readings = {node.name: judge(node.vitals, snapshot.slack_ms) for node in snapshot.nodes}
     unhealthy = [name for name, node_readings in readings.items() if worst(node_readings) is Rating.BAD]
     lights = zip(snapshot.nodes, assign_panel_lights(snapshot.nodes, len(snapshot.nodes), unhealthy), strict=True)

@@ -114,7 +114,6 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
 
 
 def run(options: DrillOptions) -> int:
-    """Run `picluster drill`: choose the service and address and test their failover, or show earlier results."""
     if options.json and not (options.yes or options.dry_run or options.history):
         raise PiclusterError(
             "cannot prompt with --json; add --yes to run the drill, or --dry-run to check whether it could run"
@@ -155,7 +154,6 @@ def resolve_inventory_and_service(inventory_path: Path | None, arguments: Sequen
 
 
 def show_history(path: Path, *, as_json: bool) -> int:
-    """Print the results of earlier drills of the inventory at `path`, and return the exit code 0."""
     file = drill_history_path(path)
     history = read_drill_history(file, "drill")
     if as_json:
@@ -226,8 +224,6 @@ def find_site(inventory: Inventory, service: Service) -> Site:
 
 
 class DrillRun:
-    """One run of `picluster drill`, with its confirmation and its output."""
-
     def __init__(self, session: Session, service: Service | None, port: int, *, in_json: bool) -> None:
         self._session = session
         self._service = service

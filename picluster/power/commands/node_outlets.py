@@ -35,7 +35,6 @@ def read_plug_secrets(path: Path, inventory: Inventory) -> dict[str, str]:
 
 
 def list_nodes_without_outlet(nodes: Iterable[Node]) -> list[str]:
-    """Return the names of the nodes whose power cannot be switched."""
     return [node.name for node in nodes if node.power is None]
 
 

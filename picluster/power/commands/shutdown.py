@@ -27,7 +27,6 @@ def run(options: NodeActionOptions) -> int:
 
 
 def format_confirmation(_inventory: Inventory, nodes: Sequence[Node]) -> str:
-    """Return the question that confirms a shutdown, which also says how to start the nodes again."""
     names = ",".join(node.name for node in nodes)
     switchable = all(node.power is not None for node in nodes)
     restart_hint = f"`picluster power {names} cycle` brings them back." if switchable else "You must turn them on manually."

@@ -51,8 +51,6 @@ class SystemUpdateOptions(InventoryOption, LimitOption, JsonOption, YesOption):
 
 @dataclass(slots=True)
 class NodeResult:
-    """The pending updates of one node, and what became of them."""
-
     updates: PendingUpdates = field(default_factory=PendingUpdates)
     """The updates that were pending at the beginning."""
     pauses: tuple[str, ...] = ()
@@ -246,7 +244,6 @@ def describe_package_count(updates: PendingUpdates) -> str:
 
 
 def result_as_json(result: NodeResult) -> dict[str, object]:
-    """Return the result of one node as `--json` prints it."""
     return {
         "packages": to_plain(result.updates.packages),
         "held_back": list(result.updates.held_back),

@@ -52,7 +52,6 @@ class CrashNode(CommandRequest[None]):
     node: str
 
     def command(self) -> str:
-        """Return the shell command that makes the kernel reboot without stopping anything."""
         return CUT
 
     def read(self, reply: Reply) -> None:

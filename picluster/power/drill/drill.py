@@ -29,7 +29,7 @@ from picluster.core.model.timing import Timing
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import AccessError, PowerError, ProvisionError, TrustError
 from picluster.power.drill.crash import CUT_S, CrashNode, SyncFiles
-from picluster.power.drill.outage import Outage, Verdict, find_longest_outage, judge_outage, median_round_trip_ms
+from picluster.power.drill.outage import Outage, OutageVerdict, find_longest_outage, judge_outage, median_round_trip_ms
 from picluster.power.drill.records import POWER, SYSRQ, DrillMeasurement, DrillPlan, NodeReturn, PowerCut
 from picluster.power.outlets import Outlet, SwitchTiming, TemporaryPowerCut, list_nodes_on_same_outlets
 from picluster.power.reboots import BOOT_S, GetBootId
@@ -188,7 +188,7 @@ class Drill:
         holder, move = self._find_new_holder(plan)
         timing = self._timing_of(plan.floating)
         if outage is None:
-            verdict = Verdict(None, timing.longest_outage_ms(), _explain_missing_outage(plan))
+            verdict = OutageVerdict(None, timing.longest_outage_ms(), _explain_missing_outage(plan))
         else:
             verdict = judge_outage(outage, timing, trip_ms, prober.interval_ns / 1e6, move)
         probes = prober.probes(ordered_ns)

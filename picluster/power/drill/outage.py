@@ -46,7 +46,7 @@ class Outage:
 
 
 @frozen_dataclass
-class Verdict:
+class OutageVerdict:
     """Whether the address came back in time."""
 
     met: bool | None
@@ -77,12 +77,11 @@ def find_longest_outage(probes: Sequence[Probe], since_ns: int) -> Outage | None
 
 
 def median_round_trip_ms(probes: Sequence[Probe]) -> float | None:
-    """Return the median round trip of the answered probes, or None if none was answered."""
     round_trips_ms = [(probe.answered_ns - probe.sent_ns) / NS_PER_MS for probe in probes if probe.answered_ns is not None]
     return median(round_trips_ms) if round_trips_ms else None
 
 
-def judge_outage(outage: Outage, timing: Timing, trip_ms: float, interval_ms: float, move: MoveView | None) -> Verdict:
+def judge_outage(outage: Outage, timing: Timing, trip_ms: float, interval_ms: float, move: MoveView | None) -> OutageVerdict:
     """Return the verdict on whether an outage stayed within the limit from the formula of `picluster.core.model.timing`.
 
     `trip_ms` is a round trip as seen from here, `interval_ms` the time between two requests. An outage that has not ended
@@ -94,15 +93,15 @@ def judge_outage(outage: Outage, timing: Timing, trip_ms: float, interval_ms: fl
     length_ms = outage.length_ms
     pause_ms = outage.pause_ns / NS_PER_MS
     if length_ms is None:
-        return Verdict(False, longest_ms, f"no answer yet; the limit is {formula}")
+        return OutageVerdict(False, longest_ms, f"no answer yet; the limit is {formula}")
     comparison = f"{length_ms:.1f} ms; the limit is {formula}"
     # A pause hides at most its own length of the outage.
     if pause_ms > max(LONGEST_PAUSE_MS, 2 * interval_ms) and length_ms + pause_ms > longest_ms:
         caveat = f"this machine sent no requests for {pause_ms:.0f} ms during the drill; try again when it is less busy"
-        return Verdict(None, longest_ms, f"{comparison}; but {caveat}")
+        return OutageVerdict(None, longest_ms, f"{comparison}; but {caveat}")
     if length_ms <= longest_ms + interval_ms:
-        return Verdict(True, longest_ms, comparison)
-    return Verdict(False, longest_ms, f"{comparison}; {_explain_long_outage(move, longest_ms)}")
+        return OutageVerdict(True, longest_ms, comparison)
+    return OutageVerdict(False, longest_ms, f"{comparison}; {_explain_long_outage(move, longest_ms)}")
 
 
 def _explain_long_outage(move: MoveView | None, longest_ms: float) -> str:

@@ -26,7 +26,6 @@ class DrillHistory:
 
 
 def drill_history_path(inventory: Path) -> Path:
-    """Return the path of the file with the past drills of an inventory."""
     return inventory.with_suffix(".secrets") / "history.jsonl"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.snapshot import MoveView
-from picluster.power.drill.outage import Outage, Verdict
+from picluster.power.drill.outage import Outage, OutageVerdict
 from picluster.power.outlets import Outlet
 
 POWER = "power"
@@ -16,8 +16,6 @@ CUT_METHODS = (POWER, SYSRQ)
 
 @frozen_dataclass
 class DrillPlan:
-    """What a drill would do."""
-
     floating: FloatingAddress
     holder: Node
     successors: tuple[str, ...]
@@ -63,7 +61,7 @@ class DrillMeasurement:
     holder: str | None
     """The present holder, as a majority of the agents reports it."""
     move: MoveView | None
-    verdict: Verdict
+    verdict: OutageVerdict
     requests_a_second: float
     dark: PowerCut | None = None
     """The time without power, if an outlet cut the holder."""

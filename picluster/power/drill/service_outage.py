@@ -23,7 +23,7 @@ from picluster.core.model.probe import Probe
 from picluster.core.model.services import CheckKind, RunMode, Service
 from picluster.core.model.snapshot import MoveView
 from picluster.errors import ProvisionError
-from picluster.power.drill.outage import Verdict, find_longest_outage
+from picluster.power.drill.outage import OutageVerdict, find_longest_outage
 from picluster.power.drill.service_start import ServiceStartTimes
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -117,7 +117,9 @@ def find_client_port(service: Service) -> int:
     return url.port or DEFAULT_PORTS[url.scheme]
 
 
-def adjust_verdict_for_port(port: int, services: Iterable[Service], verdict: Verdict, move: MoveView | None) -> Verdict:
+def adjust_verdict_for_port(
+    port: int, services: Iterable[Service], verdict: OutageVerdict, move: MoveView | None
+) -> OutageVerdict:
     """Turn a failed verdict into an unclear one if the address moved in time, but the probed port is a service's.
 
     Connections to the port of a service may wait during its start, so a late answer there says nothing about the address.

@@ -128,7 +128,6 @@ class ServiceResult:
         return filled or {min(cells - 1, round(longest.from_ms * cells_per_ms))}
 
     def _label_of(self, phase: OutagePhase) -> str:
-        """Return the label of a phase in the chart."""
         if phase is OutagePhase.ADDRESS and self.floating.fence:
             return "the address moves"  # by the plug, or by the lease if the plug has failed
         if phase is OutagePhase.VOLUME and sum(volume.is_copied for volume in self.service.volumes) > 1:
@@ -136,7 +135,6 @@ class ServiceResult:
         return CHART_LABELS[phase]
 
     def _advise_on_phase(self, phase: OutagePhase) -> Advice:
-        """Return advice on how to shorten a phase of the outage, or where to look for its cause."""
         service = self.service
         logs = f"picluster services logs {service.name}"
         return {

@@ -17,7 +17,6 @@ SIGNS = {True: "✓", False: "✗", None: "?"}
 
 
 def describe_drill_plan(plan: DrillPlan, service: Service | None = None) -> list[str]:
-    """Return the lines that tell the user, before the confirmation, what a drill will do."""
     holder = plan.holder.name
     floating = plan.floating
     expected = f"an outage of at most {plan.longest_ms:.0f} ms is expected"
@@ -85,7 +84,6 @@ def _describe_cut(plan: DrillPlan) -> str:
 
 
 def describe_node_return(plan: DrillPlan, recovery: NodeReturn) -> list[str]:
-    """Return the lines that say when the cut node was back and heard again, and which problems remain."""
     lines = []
     if recovery.back_s is not None:
         lines.append(_format_timeline_line(int(recovery.back_s * NS_PER_S), f"{plan.holder.name} is back"))
@@ -150,7 +148,6 @@ def describe_past_drills(entries: Iterable[Mapping[str, object]]) -> list[str]:
 
 
 def _describe_past_drill(drill: Mapping[str, object]) -> str:
-    """Return one line with the date, the takeover, the outage and the verdict of a past drill."""
     outage = "  no answer" if drill.get("outage_ms") is None else f"{drill['outage_ms']:>8} ms"
     holders = f"{drill.get('cut', '?')} → {drill.get('holder') or 'nobody'}"
     takeover = f"{drill.get('address', '?')}: {holders}{' by its power' if drill.get('by') == POWER else ''}"

@@ -50,8 +50,6 @@ REBOOT_REQUIRED = "/run/reboot-required"
 
 @frozen_dataclass
 class Package:
-    """The pending update of one Debian package."""
-
     name: str
     old: str
     """The installed version; empty for a new package that an update brings along."""
@@ -64,8 +62,6 @@ class Package:
 
 @frozen_dataclass
 class PendingUpdates:
-    """The state of a node's package updates."""
-
     packages: tuple[Package, ...] = ()
     held_back: tuple[str, ...] = ()
     """Packages that are on hold, or whose update would remove another one."""

@@ -33,8 +33,6 @@ class OwnAddress:
 
 @frozen_dataclass
 class Target:
-    """A node whose firewall is tested."""
-
     name: str
     own: OwnAddress
     firewall: FirewallState

@@ -9,7 +9,7 @@ from picluster.core.model.probe import Probe
 from picluster.core.model.services import Check, CheckKind, RunMode, Service
 from picluster.core.model.snapshot import MoveView
 from picluster.errors import ProvisionError
-from picluster.power.drill.outage import Verdict
+from picluster.power.drill.outage import OutageVerdict
 from picluster.power.drill.service_outage import (
     OutagePhase,
     ServiceOutage,
@@ -170,4 +170,4 @@ def test_a_service_is_given_the_time_of_those_before_it():
 )
 def test_an_address_is_not_judged_by_a_port_at_which_connections_wait(port, run, took_ms, word):
     move = MoveView("pi1", "pi2", "silence", took_ms, 1.0)
-    assert adjust_verdict_for_port(port, [replace(UNIT, run=run)], Verdict(False, 4_042.0, "late"), move).word == word
+    assert adjust_verdict_for_port(port, [replace(UNIT, run=run)], OutageVerdict(False, 4_042.0, "late"), move).word == word

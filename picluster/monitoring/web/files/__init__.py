@@ -9,7 +9,6 @@ __all__ = ["shipped"]
 
 @cache
 def shipped(name: str) -> str:
-    """Return the text of a static file of this package, such as `page.css`."""
     from importlib import resources  # noqa: PLC0415  saves memory until somebody opens the page
 
     return (resources.files(__name__) / name).read_text(encoding="utf-8")
