@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from picluster.power.drill.crash import CUT
+from picluster.power.drill.drill import CUT
 from tests.no_reboot import dangers, run_harmless, without_permission
 
 CAP_SYS_BOOT = 22  # linux/capability.h

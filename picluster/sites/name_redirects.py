@@ -1,7 +1,7 @@
 """The packet rules that make `http://wiki.local/` open an app that has another port than 80.
 
 They pass port 80 of the app's address to the status page's server, which redirects to the app's own port
-(`picluster.monitoring.web.named_pages`). So the app is reached in no new way. At its own address, HAProxy redirects.
+(`picluster.monitoring.web.routes`). So the app is reached in no new way. At its own address, HAProxy redirects.
 """
 
 from __future__ import annotations

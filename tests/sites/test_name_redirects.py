@@ -13,7 +13,7 @@ from picluster.core.model.http_page import Page
 from picluster.core.system.network.http_server import listen, serve_in_background
 from picluster.core.system.network.links import Links
 from picluster.inventory import load
-from picluster.monitoring.web.named_pages import Redirects
+from picluster.monitoring.web.routes import Redirects
 from picluster.runtime.rules.rule_file import ALWAYS
 from picluster.runtime.system.firewall.kernel_rules import NEEDS_GROUPS
 from picluster.sites.haproxy import CONFIGURATION

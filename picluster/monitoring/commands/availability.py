@@ -34,8 +34,7 @@ from picluster.monitoring.history.availability import Availability, as_json, mea
 from picluster.monitoring.history.events import format_local_time
 from picluster.monitoring.history.journals import READ_HISTORY_S, fetch_node_history, merge_histories
 from picluster.monitoring.history.service_availability import measure_service
-from picluster.monitoring.history.timeline import draw_timeline, summarise_availability
-from picluster.monitoring.history.timeline_picture import draw_timelines_svg
+from picluster.monitoring.history.timeline import draw_timeline, draw_timelines_svg, summarise_availability
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import describe_outcomes, exit_code_of_outcomes, open_session

@@ -22,13 +22,13 @@ from picluster.inventory.files import read_document
 from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.history.journals import READ_HISTORY_S, fetch_node_history
-from picluster.monitoring.redaction import redact_if_secret
 from picluster.monitoring.report_fields import (
     build_daemon_log_command,
     extract_crash_lines,
     format_report_condition,
     format_report_event,
     format_report_findings,
+    redact_if_secret,
 )
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.console import QuietWatcher

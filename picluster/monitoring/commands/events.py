@@ -14,24 +14,28 @@ Exit code 0: all nodes were read; 1: only some; 2: none.
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import flag, option
 from picluster.core.console.time_arguments import TIME_EXAMPLES, count, parse_past_time
+from picluster.core.frozen import frozen_dataclass
+from picluster.core.measures import US_PER_S
 from picluster.core.model.inventory import Node
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.files import read_inventory
 from picluster.monitoring.commands.logs import JournalStream, format_since_option
-from picluster.monitoring.history.event_filter import EventFilter
 from picluster.monitoring.history.events import (
     HISTORY,
     JOURNAL,
+    EventFilter,
     EventRecord,
     JournalDeduplicator,
     LiveEventSorter,
@@ -40,7 +44,6 @@ from picluster.monitoring.history.events import (
     format_local_time,
     parse_event_record,
 )
-from picluster.monitoring.history.node_clock import PRINT_CLOCK, NodeClock, parse_node_clock
 from picluster.monitoring.history.takeovers import Takeovers, drop_duplicate_takeovers
 from picluster.provision.commands.chosen_nodes import LimitOption, select_nodes
 from picluster.provision.commands.console import QuietWatcher
@@ -48,8 +51,10 @@ from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.run_command import combine_exit_codes
-from picluster.provision.settings import describe_time_span
+from picluster.provision.settings import MAX_CLOCK_ERROR_S, describe_time_span
 
+PRINT_CLOCK = "echo clock $(cat /proc/sys/kernel/random/boot_id /proc/uptime) $(date +%s.%N)"
+CLOCK_LINE = re.compile(r"clock (?P<boot>[0-9a-f-]+) (?P<uptime>\d+\.\d+) \S+ (?P<time>\d+\.\d+)")
 LINES_READ_PER_EVENT = 10
 """How many lines of a node's journal are read for each line shown: many repeat other nodes' reports."""
 
@@ -85,6 +90,37 @@ def run(options: EventsOptions) -> int:
         outcomes = send_each(session.pool, nodes, StreamEvents(max_events, options.since, options.follow))
     printer.end()
     return combine_exit_codes(outcome.value for outcome in outcomes.values())
+
+
+@frozen_dataclass
+class NodeClock:
+    """Corrects the times of a node's events as they arrive. A Pi boots with the time at which it lost power."""
+
+    boot: str
+    booted_us: int
+    """When the present boot began, since 1970."""
+    error_s: float
+    """How far the clock is ahead of this machine's; 0 if the difference is small."""
+
+    def correct(self, record: EventRecord) -> EventRecord:
+        """Date an event of the present boot by its uptime.
+
+        If the clock is right by now, events only move forward: the journal's uptime omits the time that a machine
+        has slept.
+        """
+        at_us = self.booted_us + record.uptime_us
+        is_wrong = bool(self.error_s) or at_us - record.at_us > US_PER_S
+        return replace(record, at_us=at_us) if is_wrong and record.boot == self.boot else record
+
+
+def _parse_node_clock(line: str, now_s: float) -> NodeClock | None:
+    """Parse the output of `PRINT_CLOCK`, which has arrived at `now_s`. Return None for any other line."""
+    if (match := CLOCK_LINE.fullmatch(line)) is None:
+        return None
+    error_s = float(match["time"]) - now_s
+    error_s = error_s if abs(error_s) > MAX_CLOCK_ERROR_S else 0.0
+    booted_s = float(match["time"]) - error_s - float(match["uptime"])
+    return NodeClock(match["boot"].replace("-", ""), round(booted_s * US_PER_S), error_s)
 
 
 class StreamEvents(JournalStream):
@@ -143,7 +179,7 @@ class EventPrinter(QuietWatcher):
         elif progress.kind is ProgressKind.OUTPUT:
             if record := parse_event_record(progress.node, progress.text):
                 self._queue(record)
-            elif clock := parse_node_clock(progress.text, time.time()):
+            elif clock := _parse_node_clock(progress.text, time.time()):
                 self._clocks[progress.node] = clock
                 if clock.error_s:
                     error = f"{describe_time_span(clock.error_s)} {'ahead of' if clock.error_s > 0 else 'behind'}"

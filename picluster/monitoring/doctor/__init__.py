@@ -3,7 +3,7 @@
     signs          what a node probes, and its answer
     evidence       what was observed: on each node, on the network, beside the inventory
     findings       the result of a check: a verdict, its evidence and the fix
-    *_checks       the checks themselves: of boards, system settings, network, cluster and secrets
+    *_checks       the checks themselves: of a node's system, the network and the cluster
     checks         all of them in one table, each with its reason
     output         findings as lines for people, and as JSON
 

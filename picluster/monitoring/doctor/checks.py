@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.vitals import Rating
 from picluster.features import load_feature_parts
-from picluster.monitoring.doctor import cluster_checks, network_checks, secret_checks, system_checks
-from picluster.monitoring.doctor.board_checks import check_companion, check_sensors, make_readings_check
+from picluster.monitoring.doctor import cluster_checks, network_checks, system_checks
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import CheckFunction, Finding
+from picluster.monitoring.doctor.system_checks import check_companion, check_sensors, make_readings_check
 
 
 @frozen_dataclass
@@ -156,13 +156,13 @@ CHECKS: Sequence[Check] = (
     Check("inventory", "cluster", "all nodes have to run with the same inventory", cluster_checks.check_inventory_copy),
     Check("common fate", "cluster", "one failed device must not break quorum", cluster_checks.check_shared_devices),
     Check(
-        "secrets closed", "cluster", "anyone with the secrets can control the cluster", secret_checks.check_secrets_private
+        "secrets closed", "cluster", "anyone with the secrets can control the cluster", cluster_checks.check_secrets_private
     ),
     Check(
         "secrets copied",
         "cluster",
         "if you lose them, you can no longer log in to the nodes",
-        secret_checks.check_secrets_backup,
+        cluster_checks.check_secrets_backup,
     ),
 )
 

@@ -1,5 +1,5 @@
 """Checks that nodes are reachable, have the expected host keys, run with the same inventory, and do not share one point of
-failure."""
+failure; and that the secrets, without which nobody can log in to them, are private and have a backup."""
 
 from __future__ import annotations
 
@@ -20,9 +20,19 @@ from picluster.monitoring.doctor.findings import (
     condition_to_finding,
     for_each_node,
     good,
+    hint,
     warning,
 )
+from picluster.provision.secrets import BACKUP_MARKER
 from picluster.provision.software.wheels import is_older, parse_release_numbers
+
+NEW_CLUSTER_S = 7 * 86_400
+"""How long a new cluster without a backup gets a hint instead of a warning."""
+SHARED_DEVICES: tuple[tuple[str, Callable[[Node], str | None]], ...] = (
+    ("switch", lambda node: node.switch),
+    ("power strip", lambda node: node.power_strip),
+)
+"""Devices that several nodes may depend on."""
 
 
 def check_nodes_reached(evidence: Evidence) -> Iterator[Finding]:
@@ -187,13 +197,6 @@ def _build_logs_command(evidence: Evidence) -> str:
     return f"picluster logs -i {evidence.place}" if evidence.place else "journalctl -u picluster"
 
 
-SHARED_DEVICES: tuple[tuple[str, Callable[[Node], str | None]], ...] = (
-    ("switch", lambda node: node.switch),
-    ("power strip", lambda node: node.power_strip),
-)
-"""Devices that several nodes may depend on."""
-
-
 def check_shared_devices(evidence: Evidence) -> Iterator[Finding]:
     """Warn of each switch or power strip in the inventory that several voters share, and whose failure would take the
     majority away. If there is none, yield a good finding, or nothing if no voter names such a device."""
@@ -218,3 +221,42 @@ def check_shared_devices(evidence: Evidence) -> Iterator[Finding]:
         yield warning(observation, f"Connect {node_names[-1]} to a different one, or add a voter that does not depend on it")
     if voters_by_device and not critical_devices:
         yield good("no single switch or power strip can break quorum")
+
+
+def check_secrets_private(evidence: Evidence) -> Iterator[Finding]:
+    """Yield a bad finding if the secrets could not be opened or others can read them, else a good one. Yield nothing if they
+    were not inspected, as on a node."""
+    if evidence.keeping is None:
+        return
+    if evidence.keeping.problem:
+        yield bad(evidence.keeping.problem)
+    else:
+        yield good("only their owner can read them")
+
+
+def check_secrets_backup(evidence: Evidence) -> Iterator[Finding]:
+    """Warn unless the secrets have a backup that is newer than their last change, which is a good finding. A new cluster
+    without a backup only gets a hint. Yield nothing if the secrets are unusable or were not inspected.
+
+    picluster cannot see a backup, so the suggested command that makes one also updates `BACKUP_MARKER`.
+    """
+    secrets_state = evidence.keeping
+    if secrets_state is None or secrets_state.problem:
+        return
+    if secrets_state.copied_s is not None and secrets_state.copied_s >= secrets_state.changed_s:
+        yield good("have a backup newer than their last change")
+        return
+    is_new = secrets_state.copied_s is None and secrets_state.looked_s - secrets_state.changed_s < NEW_CLUSTER_S
+    observation = (
+        f"{secrets_state.newest} has changed since the last backup"
+        if secrets_state.copied_s is not None
+        else "no backup has been recorded"
+    )
+    fix = "Save an encrypted copy elsewhere; the command also records the backup"
+    directory = secrets_state.directory
+    command = f"tar -cz {directory} | gpg -c >/media/stick/secrets.tgz.gpg && touch {directory}/{BACKUP_MARKER}"
+    yield (
+        hint("the keys for your Pis have no backup yet: the cluster is new", fix, command)
+        if is_new
+        else warning(observation, fix, command)
+    )

@@ -326,7 +326,7 @@ def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
             firewall = " and ".join(list_active_firewalls(examined)) or "Its firewall"
             ports = {one.name: one.select_running_ports(own.ports) for one in services if (own := reports.get(one.name))}
             numbers = dict.fromkeys(
-                str(port) for name in names for port in ports.get(name) or (80, 443) * (name == REVERSE_PROXY)
+                str(port) for name in names for port in ports.get(name) or ((80, 443) if name == REVERSE_PROXY else ())
             )
             opening = f"allow TCP port {', '.join(numbers)}, and " if numbers else ""
             advice = f'{firewall} must {opening}forward to and from the interfaces "podman*". See picluster docs firewalls'

@@ -2,10 +2,14 @@
 
 Every node reports the whole cluster. So one target is enough, best a floating address, which its holder answers. If all
 nodes are targets, each series comes several times, and `max by (cluster, node)` merges them.
+
+Values are in the base units that Prometheus recommends (prometheus.io/docs/practices/naming), and the text is in its
+exposition format 0.0.4 (prometheus.io/docs/instrumenting/exposition_formats).
 """
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
@@ -13,16 +17,17 @@ from picluster.core.conditions.cluster import list_conditions
 from picluster.core.conditions.link_faults import PathState, judge_paths
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.workloads import list_workloads
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.services import Exit
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, Health, NodeState, NodeView, QuorumView, ServiceView
-from picluster.monitoring.web.board_metrics import build_board_metrics
+from picluster.core.model.vitals import Vitals
+from picluster.core.vitals import Rating, judge
 from picluster.monitoring.web.counters import MoveCounters
-from picluster.monitoring.web.exposition import Family, Kind, Labels
 
-PERCENT = 0.01
-MILLI = 1e-3
-
+CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+Labels = tuple[tuple[str, str], ...]
+"""The names and values of a sample's labels."""
 NODES: Mapping[str, tuple[str, Callable[[NodeView], float | None]]] = {
     "heartbeat_age_seconds": ("Time since the last datagram from this node.", lambda node: node.heard_s),
     "round_trip_seconds": ("Round trip to this node.", lambda node: _scale(node.round_trip_ms, MILLI)),
@@ -40,6 +45,8 @@ ADDRESSES: Mapping[str, tuple[str, Callable[[FloatingView], float | None]]] = {
         lambda floating: _scale(floating.last_move.outage_ms, MILLI) if floating.last_move else None,
     ),
 }
+
+
 QUORUM: Mapping[str, tuple[str, Callable[[QuorumView], float]]] = {
     "voters": ("How many nodes vote.", lambda quorum: len(quorum.voters)),
     "voters_alive": ("How many voters are reachable.", lambda quorum: len(quorum.alive)),
@@ -53,6 +60,52 @@ EXITS: Mapping[str, tuple[str, Callable[[Exit], float | None]]] = {
     "out_of_memory": ("Whether a lack of memory has caused that exit.", lambda ending: ending.is_out_of_memory),
     "age_seconds": ("Time since that exit.", lambda ending: ending.ago_s),
 }
+PERCENT = 0.01
+MEGA = 1e6
+MEGABIT = 125_000
+"""The number of bytes in a megabit."""
+MILLI = 1e-3
+VERDICTS = {Rating.GOOD: 0, Rating.WARNING: 1, Rating.BAD: 2}
+
+
+class Kind(enum.Enum):
+    GAUGE = "gauge"
+    """A value that goes up and down."""
+    COUNTER = "counter"
+    """A value that only grows, and restarts at 0 with its process."""
+
+
+@frozen_dataclass
+class Family:
+    """All series of one name, with their help text."""
+
+    name: str
+    kind: Kind
+    help: str
+    samples: tuple[tuple[Labels, float], ...]
+
+
+def format_metrics(families: Iterable[Family]) -> str:
+    """Return the metrics in the text format of Prometheus.
+
+    A family without samples is left out: a missing measurement is never reported as 0.
+    """
+    return "".join(_format_family(family) for family in families if family.samples)
+
+
+def _format_family(family: Family) -> str:
+    lines = [f"# HELP {family.name} {_escape(family.help)}", f"# TYPE {family.name} {family.kind.value}"]
+    lines += [f"{family.name}{_format_labels(labels)} {value:.15g}" for labels, value in family.samples]
+    return "\n".join(lines) + "\n"
+
+
+def _format_labels(labels: Labels) -> str:
+    pairs = ",".join('{}="{}"'.format(name, _escape(value).replace('"', r"\"")) for name, value in labels)
+    return f"{{{pairs}}}" if pairs else ""
+
+
+def _escape(text: str) -> str:
+    return text.replace("\\", r"\\").replace("\n", r"\n")
 
 
 def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> Iterator[Family]:
@@ -80,7 +133,7 @@ def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> 
         if PathState.UNKNOWN not in row
     ]
     yield _make_gauge("node_unheard", "How many running nodes this one receives nothing from.", unheard)
-    yield from build_board_metrics(snapshot.nodes, snapshot.slack_ms, make_labels)
+    yield from _build_board_metrics(snapshot.nodes, snapshot.slack_ms, make_labels)
 
 
 def _build_address_metrics(
@@ -206,3 +259,94 @@ def _make_gauge(suffix: str, help_text: str, values: Iterable[tuple[Labels, floa
 def _scale(value: float | None, unit: float) -> float | None:
     """Round to 9 decimals, since 55 hundredths would otherwise be 0.55000000000000004."""
     return None if value is None else round(value * unit, 9)
+
+
+@frozen_dataclass
+class Measure:
+    """One metric, and which field of the vitals it is made of."""
+
+    name: str
+    """The metric's name, without the prefix that all board metrics share."""
+    field: str
+    help: str
+    unit: float = 1
+    """The factor from the field's unit to the metric's."""
+    kind: Kind = Kind.GAUGE
+    bit: int | None = None
+    """The mask of the one bit of the field that counts; None if the whole field does."""
+
+    def read_value(self, vitals: Vitals) -> float | None:
+        value = getattr(vitals, self.field)
+        if value is None:
+            return None
+        # Rounded: 55 hundredths would otherwise be 0.55000000000000004.
+        return float(bool(value & self.bit)) if self.bit is not None else round(value * self.unit, 9)
+
+
+MEASURES = (
+    Measure("temperature_celsius", "temperature_c", "CPU temperature."),
+    Measure("undervoltage", "throttled", "Whether the supply voltage is too low right now.", bit=0x1),
+    Measure("frequency_capped", "throttled", "Whether the firmware caps the CPU frequency right now.", bit=0x2),
+    Measure("throttled", "throttled", "Whether the firmware throttles the CPU right now.", bit=0x4),
+    Measure("soft_temperature_limit", "throttled", "Whether the soft temperature limit is reached.", bit=0x8),
+    Measure("undervoltage_since_boot", "throttled", "Whether undervoltage has occurred since boot.", bit=0x10000),
+    Measure("throttled_since_boot", "throttled", "Whether the CPU has been throttled since boot.", bit=0x40000),
+    Measure("clock_hertz", "clock_mhz", "CPU clock speed.", MEGA),
+    Measure("clock_limit_hertz", "clock_limit_mhz", "The CPU's maximum frequency.", MEGA),
+    Measure("load_ratio", "load_percent", "One-minute load average per core; 1 is full load.", PERCENT),
+    Measure("memory_used_ratio", "memory_percent", "Share of the memory that is not available to programs.", PERCENT),
+    Measure("swap_used_ratio", "swap_percent", "Share of the swap space that is in use.", PERCENT),
+    Measure(
+        "processor_waiting_ratio",
+        "processor_pressure_percent",
+        "Share of the last ten seconds in which some task waited for a CPU.",
+        PERCENT,
+    ),
+    Measure(
+        "memory_waiting_ratio",
+        "memory_pressure_percent",
+        "Share of the last ten seconds in which some task waited for memory.",
+        PERCENT,
+    ),
+    Measure(
+        "disk_waiting_ratio",
+        "disk_pressure_percent",
+        "Share of the last ten seconds in which some task waited for a disk.",
+        PERCENT,
+    ),
+    Measure("disk_used_ratio", "disk_percent", "Share of the root file system that is in use.", PERCENT),
+    Measure("disk_read_only", "disk_read_only", "Whether the root file system has become read-only."),
+    Measure("disk_errors_total", "disk_errors", "Errors on the root file system.", kind=Kind.COUNTER),
+    Measure("disk_wear_ratio", "disk_wear_percent", "Share of its life that the card or eMMC has used.", PERCENT),
+    Measure("link_bytes_per_second", "link_mbps", "Speed of the network interface.", MEGABIT),
+    Measure("link_limit_bytes_per_second", "link_limit_mbps", "The highest speed of the network interface.", MEGABIT),
+    Measure("link_full_duplex", "link_full_duplex", "Whether the network interface is in full duplex."),
+    Measure("link_errors_total", "link_errors", "Frames with an error, received or sent.", kind=Kind.COUNTER),
+    Measure("received_bytes_per_second", "received_bytes_per_s", "Recent receive rate of the network interface."),
+    Measure("sent_bytes_per_second", "sent_bytes_per_s", "Recent transmit rate of the network interface."),
+    Measure("job_pieces", "job_pieces", "How many spread tasks and Slurm jobs are running."),
+    Measure("security_updates", "security_updates", "How many packages have a security update waiting."),
+    Measure("clock_synchronised", "clock_synchronised", "Whether the clock is synchronised with a time server."),
+    Measure("uptime_seconds", "uptime_s", "How long the board has been up."),
+    Measure("fan_rpm", "fan_rpm", "Fan speed in revolutions per minute."),
+    Measure("supply_amperes", "supply_ma", "The current that the power supply advertises.", MILLI),
+    Measure("agent_lateness_seconds", "lateness_ms", "The agent's worst wake-up delay in the last minute.", MILLI),
+)
+
+
+def _build_board_metrics(nodes: Sequence[NodeView], slack_ms: float, make_labels: Callable[..., Labels]) -> Iterator[Family]:
+    """Yield the Prometheus metrics for the nodes' sensor readings and their verdicts. `make_labels` turns keywords into a
+    sample's labels, and adds the cluster's name."""
+    verdicts = tuple(
+        (make_labels(node=node.name, reading=reading.name), float(VERDICTS[reading.verdict]))
+        for node in nodes
+        for reading in judge(node.vitals, slack_ms)
+        if reading.verdict in VERDICTS
+    )
+    help_text = "The state of a board reading: 0 good, 1 warning, 2 bad."
+    yield Family("picluster_board_verdict", Kind.GAUGE, help_text, verdicts)
+    boards = [(make_labels(node=node.name), node.vitals) for node in nodes if node.vitals is not None]
+    for measure in MEASURES:
+        values = ((labels, measure.read_value(vitals)) for labels, vitals in boards)
+        samples = tuple((labels, value) for labels, value in values if value is not None)
+        yield Family(f"picluster_board_{measure.name}", measure.kind, measure.help, samples)

@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
+from urllib.parse import quote
 
 from picluster.core.conditions.cluster import build_status_json
-from picluster.core.local_names import DOMAIN
+from picluster.core.frozen import replace
+from picluster.core.local_names import DOMAIN, LocalName
 from picluster.core.model.http_page import Page
 from picluster.core.model.serialization import Plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
+from picluster.core.texts.links import find_link
 from picluster.errors import ControlError
 from picluster.monitoring.web.counters import MoveCounters
-from picluster.monitoring.web.exposition import CONTENT_TYPE, format_metrics
 from picluster.monitoring.web.files import shipped
 from picluster.monitoring.web.grafana import build_grafana_dashboard
-from picluster.monitoring.web.metrics import build_cluster_metrics
-from picluster.monitoring.web.named_pages import localize_links
+from picluster.monitoring.web.metrics import CONTENT_TYPE, build_cluster_metrics, format_metrics
 from picluster.monitoring.web.status_page import render_agent_error, render_main_element, render_whole_page
 
 HTML = "text/html; charset=utf-8"
@@ -89,7 +91,7 @@ class Routes:
         status = HTTPStatus.OK
         try:
             snapshot = self._snapshot_and_count()
-            main = render_main_element(localize_links(snapshot) if is_local else snapshot, self._reporter)
+            main = render_main_element(_localize_links(snapshot) if is_local else snapshot, self._reporter)
         except ControlError as error:
             main = render_agent_error(self._reporter, str(error))
             status = HTTPStatus.SERVICE_UNAVAILABLE
@@ -122,6 +124,31 @@ class Routes:
     def _serve_counters(self) -> Page:
         self._snapshot_and_count()
         return _make_json_page(self._move_counters.export_counts(self._now_s()))
+
+
+class Redirects:
+    """Sends a browser that has asked for port 80 to the page's own port (`picluster.sites.name_redirects`)."""
+
+    def __init__(self, names: Sequence[LocalName]) -> None:
+        pages = [local for local in names if local.port]
+        apps = [local for local in pages if local.app]
+        counts = Counter(local.address for local in apps)
+        self._by_name = {local.name: local for local in pages}
+        self._by_address = {local.address: local for local in apps if counts[local.address] == 1}
+
+    def find_redirect(self, host: str, target: str) -> Page | None:
+        """`host` is the request's header. With a port it matches nothing, so the status page stays at every address."""
+        local = self._by_name.get(host) or (self._by_address.get(host) if target == "/" else None)
+        if local is None or (local.scheme, local.port) == ("http", 80):
+            return None
+        path = quote(target.encode("latin-1"), safe="/?&=%+,;:@!$'()*[]") if target.startswith("/") else "/"
+        url = f"{local.scheme}://{host}:{local.port}{path}"
+        return Page(f"{url}\n", status=HTTPStatus.TEMPORARY_REDIRECT, location=url)
+
+
+def _localize_links(snapshot: ClusterSnapshot) -> ClusterSnapshot:
+    """Return the snapshot with links for a visitor who resolves `.local`. One in the VPN, for example, does not."""
+    return replace(snapshot, services=tuple(replace(view, link=find_link(snapshot, view)) for view in snapshot.services))
 
 
 def _make_json_page(content: object) -> Page:

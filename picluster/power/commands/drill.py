@@ -59,7 +59,7 @@ from picluster.power.drill.service_outage import (
     needs_newer_start_times,
 )
 from picluster.power.drill.service_start import ANSWER_S, ServiceStartTimes, fetch_start_times
-from picluster.power.drill.service_text import WIDTH, ServiceResult
+from picluster.power.drill.text import WIDTH, ServiceResult
 from picluster.provision.commands.console import LogWatcher, QuietWatcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
 from picluster.provision.nodes.calls import send_quietly

@@ -7,13 +7,17 @@
 If the inventory names an outlet for the node, the drill switches it off: a real power cut. The node gets its power back
 when the measurement ends, also after an error or Ctrl-C (`picluster.power.outlets`).
 
-Otherwise the node's kernel reboots at once (`picluster.power.drill.crash`).
+Otherwise the kernel reboots at once by its `b` key (Documentation/admin-guide/sysrq.rst): no service is stopped, nothing is
+unmounted, and no peer is notified. Root may write to /proc/sysrq-trigger whatever kernel.sysrq is set to, which limits
+keyboards only. A kernel without these keys reboots by the system call, which at least shuts drivers down (man 2 reboot).
+Before either, written files are synced to the card, since the drill does not test file systems.
 """
 
 from __future__ import annotations
 
+import shlex
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -28,15 +32,19 @@ from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState
 from picluster.core.model.timing import Timing
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import AccessError, PowerError, ProvisionError, TrustError
-from picluster.power.drill.crash import CUT_S, CrashNode, SyncFiles
 from picluster.power.drill.outage import Outage, OutageVerdict, find_longest_outage, judge_outage, median_round_trip_ms
 from picluster.power.drill.records import POWER, SYSRQ, DrillMeasurement, DrillPlan, NodeReturn, PowerCut
 from picluster.power.outlets import Outlet, SwitchTiming, TemporaryPowerCut, list_nodes_on_same_outlets
 from picluster.power.reboots import BOOT_S, GetBootId
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.pool import NodePool, Task
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 
+SYNC = "timeout 10 sync"
+CUT_DELAY_S = 0.3
+CUT_S = 30.0
 FIT_STATES = frozenset({NodeState.READY, NodeState.HOLDER})
 SAMPLE_S = 0.25
 BEFORE_NS = 1 * NS_PER_S
@@ -49,6 +57,45 @@ GIVE_UP_NS = 30 * NS_PER_S
 HOLDER_REPORT_S = 5.0
 """How long agents may take to report the new holder: it is in the next heartbeats."""
 RECONNECT_PAUSE_S = 1.0
+
+
+def build_crash_command(trigger: str, reboot: Sequence[str]) -> str:
+    """Return a shell command that crashes a node by writing `b` to the trigger, or runs `reboot` if that fails.
+
+    It outlives the connection, which is closed before the node reboots: so the controller does not wait on a dead one."""
+    script = f'sleep {CUT_DELAY_S}; test -e "$0" && echo b >"$0" || "$@"'
+    return f"{SYNC}; setsid --fork sh -c {shlex.quote(script)} {shlex.join([trigger, *reboot])} </dev/null >/dev/null 2>&1"
+
+
+CUT = build_crash_command("/proc/sysrq-trigger", ("systemctl", "reboot", "--force", "--force"))
+
+
+class SyncFiles(CommandRequest[int]):
+    """Write all files to the card. The answer is the exit code, since a slow card is no reason to end a drill."""
+
+    rights = Rights.ROOT
+    timeout_s = CUT_S
+
+    def command(self) -> str:
+        return SYNC
+
+    def read(self, reply: Reply) -> int:
+        return reply.code
+
+
+class CrashNode(CommandRequest[None]):
+    """Have the kernel reboot in a moment, without stopping anything."""
+
+    rights = Rights.ROOT
+    timeout_s = CUT_S
+    node: str
+
+    def command(self) -> str:
+        return CUT
+
+    def read(self, reply: Reply) -> None:
+        if reply.code:
+            raise ProvisionError(f"could not crash {self.node}: {' '.join(reply.lines) or reply.problem}")
 
 
 class Prober(Protocol):

@@ -11,8 +11,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.services import RECENT_CRASH_S, Exit
 from picluster.core.texts.headlines import list_headlines
 from picluster.monitoring.web.counters import MoveCounters
-from picluster.monitoring.web.exposition import format_metrics
-from picluster.monitoring.web.metrics import build_cluster_metrics
+from picluster.monitoring.web.metrics import build_cluster_metrics, format_metrics
 from picluster.monitoring.web.status_page import render_main_element
 from picluster.services.commands.list_services import describe_overview, print_service_states
 from tests.core.conditions.snapshots import SILENT, cluster, once

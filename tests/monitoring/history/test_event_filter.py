@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from picluster.core.model.events import Event, EventKind, Severity
-from picluster.monitoring.history.event_filter import EventFilter
-from picluster.monitoring.history.events import EventRecord
+from picluster.monitoring.history.events import EventFilter, EventRecord
 from picluster.monitoring.history.takeovers import Takeovers, drop_duplicate_takeovers
 
 NODES = ("pi1", "pi2", "pi3", "pi4", "pi5")

@@ -11,8 +11,12 @@ import pytest
 from picluster.core.console.glyphs import ASCII
 from picluster.monitoring.history.availability import Availability
 from picluster.monitoring.history.holders import Span, State
-from picluster.monitoring.history.timeline import choose_time_ticks, draw_timeline, summarise_availability
-from picluster.monitoring.history.timeline_picture import draw_timelines_svg
+from picluster.monitoring.history.timeline import (
+    choose_time_ticks,
+    draw_timeline,
+    draw_timelines_svg,
+    summarise_availability,
+)
 
 HOUR = 3_600_000_000
 BEGAN_US = 1_764_547_200_000_000

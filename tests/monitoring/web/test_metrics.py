@@ -13,10 +13,8 @@ from picluster.core.model.serialization import Plain
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, ServiceNodeView
 from picluster.core.model.vitals import Vitals
-from picluster.monitoring.web.board_metrics import MEASURES
 from picluster.monitoring.web.counters import MoveCounters
-from picluster.monitoring.web.exposition import Family, Kind, format_metrics
-from picluster.monitoring.web.metrics import build_cluster_metrics
+from picluster.monitoring.web.metrics import MEASURES, Family, Kind, build_cluster_metrics, format_metrics
 from tests.dashboard.example import SCENES, WEB, hearing
 from tests.monitoring.web.scene import HOT, site_of
 from tests.needs import need

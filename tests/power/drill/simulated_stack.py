@@ -10,8 +10,7 @@ from picluster.core.model.probe import Probe
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeState, NodeView, QuorumView
 from picluster.errors import AccessError, PowerError, TrustError
-from picluster.power.drill.crash import CUT, SYNC
-from picluster.power.drill.drill import Drill
+from picluster.power.drill.drill import CUT, SYNC, Drill
 from picluster.power.drill.records import DrillMeasurement, DrillPlan
 from picluster.power.reboots import BOOT_ID
 from picluster.provision.nodes.pool import NodePool

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.power.drill.crash import CUT, build_crash_command
+from picluster.power.drill.drill import CUT, build_crash_command
 from tests.no_reboot import run_harmless
 from tests.patience import until
 

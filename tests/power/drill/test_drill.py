@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from picluster.power.drill.crash import CUT
+from picluster.power.drill.drill import CUT
 from tests.power.drill.simulated_stack import BOOT_S, MS, S, Stack, measured
 
 

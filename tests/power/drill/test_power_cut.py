@@ -9,7 +9,7 @@ import pytest
 from picluster.core.model.power import Commands
 from picluster.errors import PowerError, ProvisionError
 from picluster.power.drill import text
-from picluster.power.drill.crash import CUT, SYNC
+from picluster.power.drill.drill import CUT, SYNC
 from tests.controller.shells import inventory_of
 from tests.power.drill.simulated_stack import BOOT_S, MS, WEB, Plug, S, Stack, measured, plugged
 

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.errors import ProvisionError
 from picluster.power.drill import text
-from picluster.power.drill.crash import CUT
+from picluster.power.drill.drill import CUT
 from tests.controller.shells import inventory_of
 from tests.power.drill.simulated_stack import WEB, Stack, measured
 

@@ -9,8 +9,7 @@ from picluster.cli.verbs import VERBS
 from picluster.core.console.glyphs import ASCII
 from picluster.core.model.timing import Timing
 from picluster.power.drill.service_outage import OutagePhase, ServiceOutage, Span
-from picluster.power.drill.service_text import ServiceResult
-from picluster.power.drill.text import describe_past_drills
+from picluster.power.drill.text import ServiceResult, describe_past_drills
 from picluster.services.inventory import SHORTEST_ONCE_LEASE_MS
 from tests.power.drill.simulated_stack import WEB
 from tests.power.drill.started_service import UNIT, outage

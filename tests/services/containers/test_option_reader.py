@@ -8,7 +8,7 @@ import pytest
 from picluster.core.model.containers import Container, Limits, Network, PodmanOption, PortRange, UnmanagedMount
 from picluster.inventory import load
 from picluster.inventory.export import export_inventory_json
-from picluster.monitoring.redaction import HIDDEN, redact_if_secret
+from picluster.monitoring.report_fields import HIDDEN, redact_if_secret
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import format_podman_options
 from tests.apps.compose.folder import HOME

@@ -15,8 +15,6 @@ from picluster.errors import PowerError
 from picluster.monitoring.web.page_access import is_served_at
 from picluster.monitoring.web.settings import Http
 
-__all__ = ["PART"]
-
 ANSWER_S = 1.0
 """How long another node may take to answer a request for its counters."""
 RETRY_COUNTERS_S = 1.0
@@ -38,9 +36,8 @@ def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
     """Answer HTTP requests, and keep the move counters in step with the other nodes, until the companion ends."""
     from picluster.core.system.network.home_clients import HomeClients  # noqa: PLC0415
     from picluster.core.system.network.http_server import listen, serve_in_background  # noqa: PLC0415  only nodes that serve pages need it
-    from picluster.monitoring.web.named_pages import Redirects  # noqa: PLC0415
-    from picluster.monitoring.web.routes import Routes  # noqa: PLC0415
-    from picluster.monitoring.web.worker.move_counts import CounterSync  # noqa: PLC0415
+    from picluster.monitoring.web.counters import CounterSync  # noqa: PLC0415
+    from picluster.monitoring.web.routes import Redirects, Routes  # noqa: PLC0415
 
     host = "127.0.0.1" if place.mode is Mode.LOOPBACK else ""
     routes = Routes(place.node.name, watch.get_snapshot, time.monotonic)
@@ -70,7 +67,7 @@ def serve(place: NodeSettings, http: Http, watch: AgentClient) -> None:
 def fetch_counters(host: str, port: int) -> Mapping[str, Plain]:
     """Fetch the move counters of another node by HTTP. Raises PowerError if it does not answer."""
     from picluster.monitoring.system.page_client import fetch_json  # noqa: PLC0415  only nodes that serve pages need it
-    from picluster.monitoring.web.worker.move_counts import COUNTERS  # noqa: PLC0415
+    from picluster.monitoring.web.counters import COUNTERS  # noqa: PLC0415
 
     try:
         return fetch_json(host, port, COUNTERS, ANSWER_S)

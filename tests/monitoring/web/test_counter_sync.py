@@ -9,8 +9,8 @@ from picluster.core.model.serialization import Plain
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import PowerError
 from picluster.inventory import load
+from picluster.monitoring.web.counters import MOST_TRIES, CounterSync
 from picluster.monitoring.web.settings import Http
-from picluster.monitoring.web.worker.move_counts import MOST_TRIES, CounterSync
 from tests.dashboard.example import HEALTHY
 
 NAMES = [node.name for node in HEALTHY.nodes]
