@@ -17,4 +17,3 @@ ZERO_TRIXIE = Facts(
     system="raspbian", architecture="armhf", python="3.13.5", libc="2.41", model="Raspberry Pi Zero W Rev 1.1"
 )
 PC_BOOKWORM = Facts(system="debian", architecture="amd64", python="3.11.2", libc="2.36")
-TOO_OLD = Facts(system="raspbian", architecture="armhf", python="3.9.2", libc="2.31", model="Raspberry Pi 2 Model B Rev 1.1")

@@ -135,8 +135,6 @@ def _list_obstacles(context: NodeContext) -> Iterator[str]:
     facts = context.facts
     if facts.system not in SUPPORTED_SYSTEMS:
         yield f"it runs {facts.system or 'an unknown system'}. Install Raspberry Pi OS, Debian or Ubuntu"
-    if reason := wheels.describe_python_problem(facts):
-        yield reason
     if context.node.serial and facts.serial and _normalize_serial(facts.serial) != _normalize_serial(context.node.serial):
         fix = (
             f"If it is the new {context.node.name}, correct `serial` in the inventory; if not, check which Pi has which card"

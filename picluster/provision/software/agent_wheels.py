@@ -40,7 +40,6 @@ from picluster.provision.software.wheels import (
     Platform,
     WheelName,
     choose_best_wheel,
-    describe_python_problem,
     find_newest_version,
     platform_of,
 )
@@ -123,14 +122,10 @@ def collect_agent_wheels(
     wheels in `directory` or the controller's installed copies; without a directory they are cached, and downloaded if
     necessary.
 
-    Nodes that cannot run picluster (`picluster.provision.software.wheels.describe_python_problem`) are left out. `emit`
-    receives a line for each download and each wheel without compiled parts. `environment` sets the cache (XDG_CACHE_HOME),
-    and is passed to pip. Raises ProvisionError if a library is not available. `facts` selects the nodes by name, and tells
-    their platforms.
+    `emit` receives a line for each download and each wheel without compiled parts. `environment` sets the cache
+    (XDG_CACHE_HOME), and is passed to pip. Raises ProvisionError if a library is not available.
     """
-    platforms = {
-        node: platform_of(node_facts) for node, node_facts in facts.items() if not describe_python_problem(node_facts)
-    }
+    platforms = {node: platform_of(node_facts) for node, node_facts in facts.items()}
     picluster_wheel = build_picluster_wheel(cache_directory(environment))
     source = (
         _IndexSource(cache_directory(environment), emit, environment)

@@ -134,18 +134,6 @@ def expand_tag(tag: str) -> Iterator[str]:
     return (f"{python}-{abi}-{machine}" for python in pythons for abi in abis for machine in machines)
 
 
-def describe_python_problem(facts: Facts) -> str:
-    """Return the message that the node's Python is missing or too old for picluster, or an empty string if it is new
-    enough."""
-    if not facts.python:
-        return "python3 is missing. Install it on the node: apt install python3"
-    version = _parse_major_minor(facts.python)
-    if version < OLDEST_PYTHON:
-        oldest = _format_major_minor(OLDEST_PYTHON)
-        return f"its Python is {facts.python}, but picluster needs {oldest} or newer. Install Debian 12 (bookworm) or later"
-    return ""
-
-
 def platform_of(facts: Facts) -> Platform:
     """Return the node's processor type and its versions of Python and glibc. The node must have a supported Python."""
     machine = MACHINES.get(facts.architecture, facts.architecture or "unknown")

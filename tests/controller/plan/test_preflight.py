@@ -19,8 +19,6 @@ SERIAL = replace(CLUSTER, nodes=tuple(replace(one, serial="10000000abcdef01") fo
     [
         ({"system": "fedora"}, "it runs fedora. Install Raspberry Pi OS, Debian or Ubuntu"),
         ({"system": ""}, "an unknown system"),
-        ({"python": "3.9.2"}, "its Python is 3.9.2, but picluster needs 3.11 or newer"),
-        ({"python": ""}, "python3 is missing"),
         ({"read_only": True}, "its root file system is read-only. Check dmesg"),
         ({"free_bytes": 3_000_000}, "its disk is too full: 3 MB are free, but up to 72 MB are needed"),
         ({"agent": AgentFact("1", "pi1", "office", 3, "")}, "it belongs to the cluster office"),

@@ -34,7 +34,7 @@ from picluster.provision.software.agent_wheels import (
 from picluster.provision.software.wheels import LIBRARIES, PLAIN_TAG, WheelName, platform_of
 from picluster.provision.steps import Blob
 from tests.patience import PATIENCE_S
-from tests.provision.boards import PI4_BOOKWORM, PI5_TRIXIE, TOO_OLD, ZERO_TRIXIE
+from tests.provision.boards import PI4_BOOKWORM, PI5_TRIXIE, ZERO_TRIXIE
 
 pytestmark = pytest.mark.slow
 
@@ -236,7 +236,7 @@ def test_a_platforms_wheel_is_fetched_once_and_then_kept(index: Path, environmen
     laid = lay(index, "zeroconf", ZEROCONF, "cp311-cp311-manylinux_2_28_aarch64")
     lay(index, "zeroconf", ZEROCONF, "cp311-cp311-manylinux_2_28_x86_64", "cp311-cp311-manylinux_2_28_armv7l")
     told = Told()
-    nodes = {"pi1": PI4_BOOKWORM, "pi2": PI4_BOOKWORM, "old": TOO_OLD}
+    nodes = {"pi1": PI4_BOOKWORM, "pi2": PI4_BOOKWORM}
     first = collect_agent_wheels(nodes, None, told, environment)
     assert set(first) == {"pi1", "pi2"}
     assert of("zeroconf", first["pi1"]).data == of("zeroconf", first["pi2"]).data == laid.data
@@ -411,9 +411,3 @@ def test_a_wheel_that_cannot_be_read_is_named(tmp_path: Path, environment: dict[
 def test_a_directory_that_is_not_there_is_named(tmp_path: Path) -> None:
     with pytest.raises(ProvisionError, match="no such directory"):
         collect_agent_wheels({"pi": PI4_BOOKWORM}, tmp_path / "wheels", Told())
-
-
-def test_nothing_is_asked_for_where_nothing_of_ours_runs(environment: dict[str, str]) -> None:
-    told = Told()
-    assert collect_agent_wheels({"old": TOO_OLD}, None, told, environment) == {}
-    assert told == []

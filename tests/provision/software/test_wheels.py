@@ -20,12 +20,11 @@ from picluster.provision.software.wheels import (
     Platform,
     WheelName,
     choose_best_wheel,
-    describe_python_problem,
     describe_uncompiled_wheels,
     find_newest_version,
     platform_of,
 )
-from tests.provision.boards import PC_BOOKWORM, PI3_32_BIT, PI4_BOOKWORM, PI5_TRIXIE, TOO_OLD, ZERO_TRIXIE
+from tests.provision.boards import PC_BOOKWORM, PI3_32_BIT, PI4_BOOKWORM, PI5_TRIXIE, ZERO_TRIXIE
 
 PLATFORMS = [platform_of(facts) for facts in (PI4_BOOKWORM, PI5_TRIXIE, PI3_32_BIT, ZERO_TRIXIE, PC_BOOKWORM)]
 PROJECT = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text(encoding="utf-8"))["project"]
@@ -158,13 +157,6 @@ def test_the_newest_version_is_found_by_number_and_pre_releases_are_not_taken() 
         == "2.0.1.1"
     )
     assert find_newest_version(["ifaddr-0.2.0-py3-none-any.whl"], Library("ifaddr", "0.2", compiled=False)) == "0.2.0"
-
-
-def test_a_node_whose_python_is_too_old_or_missing_is_told_what_it_needs() -> None:
-    assert describe_python_problem(PI4_BOOKWORM) == describe_python_problem(PI5_TRIXIE) == ""
-    assert "3.9.2" in describe_python_problem(TOO_OLD)
-    assert "3.11" in describe_python_problem(TOO_OLD)
-    assert "apt install python3" in describe_python_problem(Facts(architecture="arm64"))
 
 
 def test_notes_name_what_goes_without_its_compiled_parts() -> None:

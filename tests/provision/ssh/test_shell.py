@@ -14,7 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from picluster.errors import AccessError
+from picluster.errors import AccessError, ProvisionError
+from picluster.provision.facts import FactsQuery
+from picluster.provision.nodes.node_client import ask_facts
+from picluster.provision.remote import BOOT
 from picluster.provision.ssh.shell import SshShell
 from picluster.provision.steps import Blob
 from tests.needs import need
@@ -266,6 +269,18 @@ def test_sudo_may_refuse_the_user(sshd: Sshd, shell: SshShell) -> None:
     sshd.rule(refuses=f"{PI} is not in the sudoers file.")
     with pytest.raises(AccessError, match=f"exit code 1.*{PI} is not in the sudoers file"):
         list(shell.talk({"do": "facts"}))
+
+
+def test_a_python_that_is_too_old_is_named(sshd: Sshd, shell: SshShell) -> None:
+    """The real boot line, which ends before it reads the request."""
+    program = sshd.place / "program.py"
+    stand_in = program.read_text()
+    program.write_text(f"import sys; sys.version_info = (3, 9, 2); {BOOT}")
+    try:
+        with pytest.raises(ProvisionError, match=r"its Python is 3\.9, but picluster needs 3\.11 or newer\. Install"):
+            within(PATIENCE_S, lambda: ask_facts(shell, FactsQuery()))
+    finally:
+        program.write_text(stand_in)
 
 
 @pytest.mark.parametrize(("missing", "told"), [("sudo", "sudo is missing"), ("python3", "python3 is missing")])
