@@ -20,7 +20,6 @@ from picluster.power.drill import past_drills
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Manifest
 from picluster.provision.remote.node import STATE, Node
-from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.undo import undo_manifest
 from picluster.provision.secrets import open_secrets
 from picluster.services.containers.image_choice import parse_image_notes
@@ -161,6 +160,6 @@ def test_a_reset_does_nothing_where_it_cannot_undo_everything(tmp_path):
     with pytest.raises(
         Failure, match=r"a newer picluster has changed this node.*\(hologram\); reset the node with the newer version"
     ):
-        undo_manifest(StepContext(node), None)
+        undo_manifest(node, "me")
     assert ours.exists()
     assert (tmp_path / STATE.lstrip("/") / "manifest.jsonl").exists()

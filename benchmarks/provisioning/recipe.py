@@ -14,10 +14,11 @@ from typing import Any
 
 from benchmarks.provisioning.hosts import Host
 from benchmarks.provisioning.values import variables_of
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Directory, KernelParameters, LineInFile, Resource, TextFile
 from picluster.provision.restarts import Effect, Service
 from picluster.provision.settings import HostName, Packages, Software, Sysctl, TimeZone, User
-from picluster.provision.steps import Blob, ChangeUnit
+from picluster.provision.steps import Blob
 
 HOME = "/opt/ballast"
 CONFIGURATION = "/etc/ballast"

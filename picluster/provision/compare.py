@@ -11,9 +11,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from picluster.core.frozen import replace
 from picluster.errors import ProvisionError
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, FileFact, merge_queries
 from picluster.provision.plan import Change, NodePlan
+from picluster.provision.remote.steps.files import MakeLink, Write
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.resources import Resource
 from picluster.provision.restarts import Effect, Handler, Service
 
@@ -46,15 +47,15 @@ def _plan_changes(resources: Sequence[Resource], facts: Facts) -> Iterator[Chang
         for change in resource.plan_changes(facts):
             pending = [name for name in _find_dependent_stamps(resource, handlers) if facts.stamps.get(name) != PENDING]
             facts = _predict_facts(facts, change, pending)
-            yield replace(change, steps=(*(steps.Stamp(name, PENDING) for name in pending), *change.steps))
+            yield replace(change, steps=(*(WriteStamp(name, PENDING) for name in pending), *change.steps))
 
 
 def _predict_facts(facts: Facts, change: Change, pending_stamps: Sequence[str]) -> Facts:
     """Return the facts as they will be after this change. Later resources are compared with those, since two resources may
     change the same file. The stamps named in `pending_stamps` become `PENDING`, unless the change itself sets them."""
-    files = {step.path: _predict_file_fact(step) for step in change.steps if isinstance(step, steps.Write)}
-    links = {step.path: step.target for step in change.steps if isinstance(step, steps.MakeLink)}
-    stamps = {step.name: step.value for step in change.steps if isinstance(step, steps.Stamp)}
+    files = {step.path: _predict_file_fact(step) for step in change.steps if isinstance(step, Write)}
+    links = {step.path: step.target for step in change.steps if isinstance(step, MakeLink)}
+    stamps = {step.name: step.value for step in change.steps if isinstance(step, WriteStamp)}
     return replace(
         facts,
         files={**facts.files, **files},
@@ -63,7 +64,7 @@ def _predict_facts(facts: Facts, change: Change, pending_stamps: Sequence[str]) 
     )
 
 
-def _predict_file_fact(step: steps.Write) -> FileFact:
+def _predict_file_fact(step: Write) -> FileFact:
     """Return what the node will report about the file after this step has written it."""
     return FileFact(hashlib.sha256(step.content).hexdigest(), step.mode, step.owner, step.content)
 

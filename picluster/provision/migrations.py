@@ -11,8 +11,11 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Remove
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.software.wheels import is_older
-from picluster.provision.steps import ChangeUnit, Remove, Run, Step
+from picluster.provision.steps import Step
 
 NEIGHBOUR = "0.10.0"
 """The oldest release whose nodes share a cluster with this one."""

@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from picluster.provision.node_context import COMMAND_LINE, NETPLAN_PACKAGE, NodeContext
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Dependency, KernelParameters, Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import Sysctl
 from picluster.provision.software.standalone import build_standalone_program
-from picluster.provision.steps import ChangeUnit, Run
 
 PART = "network"
 SYSCTLS = {

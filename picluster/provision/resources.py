@@ -20,9 +20,9 @@ from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ProvisionError
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, FileFact
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
 
 DEFAULT_FILE_MODE = 0o644
 ROOT = "root:root"
@@ -82,7 +82,7 @@ class TextFile:
         file = facts.files.get(self.path)
         reason = self._describe_mismatch(file)
         if reason:
-            step = steps.Write(self.path, self.content, mode=self.mode, owner=self.owner, secret=self.secret)
+            step = Write(self.path, self.content, mode=self.mode, owner=self.owner, secret=self.secret)
             yield Change(self.part, self.path, reason, (step,), self._build_diff(file), meaning=self.meaning)
 
     def _describe_mismatch(self, file: FileFact | None) -> str:
@@ -142,7 +142,7 @@ class LineInFile:
         if reason:
             mode = self.mode or (file.mode if file else DEFAULT_FILE_MODE)
             owner = self.owner or (file.owner if file else ROOT)
-            step = steps.Write(self.path, after.encode(), mode=mode, owner=owner)
+            step = Write(self.path, after.encode(), mode=mode, owner=owner)
             yield Change(
                 self.part, self.path, reason, (step,), build_unified_diff(self.path, before.encode(), after.encode())
             )
@@ -206,7 +206,7 @@ class KernelParameters:
         reason = "missing" if file is None else f"is missing {' '.join(missing_words)}"
         mode = file.mode if file else DEFAULT_FILE_MODE
         owner = file.owner if file else ROOT
-        step = steps.Write(self.path, after.encode(), mode=mode, owner=owner)
+        step = Write(self.path, after.encode(), mode=mode, owner=owner)
         diff = build_unified_diff(self.path, before.encode(), after.encode())
         yield Change(self.part, self.path, reason, (step,), diff, reboot=not self.in_force)
 
@@ -230,7 +230,7 @@ class Directory:
         file = facts.files.get(self.path)
         reason = "missing" if file is None else _describe_wrong_permissions(file, self.mode, self.owner)
         if reason:
-            yield Change(self.part, self.path, reason, (steps.MakeDirectory(self.path, mode=self.mode, owner=self.owner),))
+            yield Change(self.part, self.path, reason, (MakeDirectory(self.path, mode=self.mode, owner=self.owner),))
 
 
 @frozen_dataclass
@@ -251,7 +251,7 @@ class Link:
         current_target = facts.links.get(self.path)
         if current_target != self.target:
             reason = "missing" if current_target is None else f"points to {current_target}"
-            yield Change(self.part, self.path, reason, (steps.MakeLink(self.path, self.target),))
+            yield Change(self.part, self.path, reason, (MakeLink(self.path, self.target),))
 
 
 @frozen_dataclass
@@ -278,7 +278,7 @@ class AbsentFile:
         file = facts.files.get(self.path)
         if file is not None:
             diff = "" if self.secret else build_unified_diff(self.path, file.content or b"", b"")
-            yield Change(self.part, self.path, "is no longer needed", (steps.Remove(self.path),), diff)
+            yield Change(self.part, self.path, "is no longer needed", (Remove(self.path),), diff)
 
 
 def build_managed_file(part: str, path: str, text: str, meaning: str = "") -> TextFile:

@@ -17,9 +17,11 @@ from collections.abc import Iterator, Mapping
 from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, UnitFact
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Remove
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Dependency, Resource
 from picluster.provision.steps import Step
 
@@ -64,7 +66,7 @@ class Effect:
         ran."""
         digest = hash_dependencies(self.needed)
         if is_due(facts, self.stamp, digest):
-            yield Change(self.part, self.what, self.reason, (*self.steps, steps.Stamp(self.stamp, digest)))
+            yield Change(self.part, self.what, self.reason, (*self.steps, WriteStamp(self.stamp, digest)))
 
 
 @frozen_dataclass
@@ -105,9 +107,9 @@ class Service:
         if unit.enabled not in ENABLED_STATES:
             reason = " and ".join(filter(None, (reason, "does not start at boot")))
         if reason:
-            unit_steps = [steps.ChangeUnit(self.name, enabled=True, state=state)]
+            unit_steps = [ChangeUnit(self.name, enabled=True, state=state)]
             stamps = [
-                steps.Stamp(name, hash_dependencies(resources))
+                WriteStamp(name, hash_dependencies(resources))
                 for name, resources in self._select_applied_dependencies(state).items()
             ]
             meaning = self.restart_meaning if state == "restarted" else ""
@@ -184,5 +186,5 @@ class RetiredUnit:
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield a change that stops, disables and removes the unit if the node still has its file."""
         if self.path in facts.files:
-            removal_steps = (steps.ChangeUnit(self.name, enabled=False, state="stopped"), steps.Remove(self.path))
+            removal_steps = (ChangeUnit(self.name, enabled=False, state="stopped"), Remove(self.path))
             yield Change(self.part, self.name.removesuffix(".service"), "is no longer needed", removal_steps)

@@ -9,9 +9,12 @@ from collections.abc import Iterator
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ProvisionError
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import MakeLink, Remove, Write
+from picluster.provision.remote.steps.system import Run, SetHostName, SetSysctl, WriteStamp
 from picluster.provision.resources import LineInFile, build_unified_diff
 from picluster.provision.software import wheels
 from picluster.provision.steps import Blob, Step
@@ -46,7 +49,7 @@ class Clock:
         minute."""
         error_s = facts.clock_s - self.now_s
         if abs(error_s) > MAX_CLOCK_ERROR_S and not facts.synchronised:
-            set_clock = steps.Run("date", "-u", "-s", f"@{self.now_s:.0f}")
+            set_clock = Run("date", "-u", "-s", f"@{self.now_s:.0f}")
             yield Change(
                 self.part, "clock", f"is {describe_time_span(error_s)} {'ahead' if error_s > 0 else 'behind'}", (set_clock,)
             )
@@ -76,7 +79,7 @@ class HostName:
             diff = build_unified_diff("/etc/hostname", _file_content_of(facts, "/etc/hostname"), f"{self.name}\n".encode())
             old_name = facts.host_name
             meaning = f"the node's name replaces the host name {old_name}, so {old_name}.local stops resolving"
-            step = steps.SetHostName(self.name)
+            step = SetHostName(self.name)
             yield Change(self.part, "host name", reason, (step,), diff, meaning="" if old_name == self.name else meaning)
 
     def _describe_mismatch(self, facts: Facts) -> str:
@@ -125,8 +128,8 @@ class TimeZone:
         """Yield the steps that link /etc/localtime to the zone, and update /etc/timezone if the node has it."""
         # Debian up to bookworm also has the name in a file; newer releases do not.
         if "/etc/timezone" in facts.files:
-            yield steps.Write("/etc/timezone", f"{self.zone}\n".encode())
-        yield steps.MakeLink("/etc/localtime", self.zone_file)
+            yield Write("/etc/timezone", f"{self.zone}\n".encode())
+        yield MakeLink("/etc/localtime", self.zone_file)
 
 
 @frozen_dataclass
@@ -153,10 +156,10 @@ class Locale:
         # Debian's systemd has made /etc/default/locale a link to /etc/locale.conf since version 253.
         path = "/etc/locale.conf" if "/etc/default/locale" in facts.links else "/etc/default/locale"
         content = f"LANG={self.name}\n".encode()
-        set_default = steps.Write(path, content)
+        set_default = Write(path, content)
         reason = f"is {facts.locale or 'not set'}"
         diff = build_unified_diff(path, _file_content_of(facts, path), content)
-        yield Change(self.part, "locale", reason, (*enable_steps, steps.Run("locale-gen"), set_default), diff)
+        yield Change(self.part, "locale", reason, (*enable_steps, Run("locale-gen"), set_default), diff)
 
 
 @frozen_dataclass
@@ -191,13 +194,11 @@ class Packages:
         if missing:
             return
         if facts.packages_broken:
-            yield Change(
-                self.part, "dpkg", "was interrupted and would block the next installation", (steps.InstallPackages(()),)
-            )
+            yield Change(self.part, "dpkg", "was interrupted and would block the next installation", (InstallPackages(()),))
 
     def _build_install_step(self, *names: str) -> Step:
         """Return the step that installs these packages, with the optional ones marked."""
-        return steps.InstallPackages(names, tuple(name for name in names if name in self.wished))
+        return InstallPackages(names, tuple(name for name in names if name in self.wished))
 
 
 @frozen_dataclass
@@ -217,9 +218,7 @@ class Sysctl:
         """Yield a change that sets the kernel setting if it exists and has another value."""
         current_value = facts.sysctls.get(self.name)
         if current_value is not None and current_value != self.value:
-            yield Change(
-                self.part, self.name, f"is {current_value}, not {self.value}", (steps.SetSysctl(self.name, self.value),)
-            )
+            yield Change(self.part, self.name, f"is {current_value}, not {self.value}", (SetSysctl(self.name, self.value),))
 
 
 @frozen_dataclass
@@ -239,7 +238,7 @@ class User:
         """Yield a change that creates the user with systemd-sysusers if it is missing."""
         lines = _file_content_of(facts, "/etc/passwd").decode(errors="replace").splitlines()
         if not any(line.startswith(f"{self.name}:") for line in lines):
-            create_user = steps.Run("systemd-sysusers", self.described_in)
+            create_user = Run("systemd-sysusers", self.described_in)
             yield Change(self.part, f"user {self.name}", "missing", (create_user,))
 
 
@@ -263,7 +262,7 @@ class GroupMembership:
         missing = [group for group in self.groups if group not in facts.groups.get(self.user, self.groups)]
         if missing:
             meaning = f"user {self.user} no longer needs sudo for commands such as `picluster logs`"
-            add_to_groups = steps.Run("systemd-sysusers", self.described_in)
+            add_to_groups = Run("systemd-sysusers", self.described_in)
             yield Change(
                 self.part, f"user {self.user}", f"is not in {' and '.join(missing)}", (add_to_groups,), meaning=meaning
             )
@@ -315,13 +314,13 @@ class Software:
         if is_downgrade:
             reason = f"{self._describe_version_change(installed_version)}: OLDER"
         environments = sorted({*_list_environments(facts, self.link), self.path})
-        record_step = steps.Stamp(ENVIRONMENTS, "\n".join(environments))
-        build_step = steps.MakeEnvironment(self.path, self.wheels, self.program)
+        record_step = WriteStamp(ENVIRONMENTS, "\n".join(environments))
+        build_step = MakeEnvironment(self.path, self.wheels, self.program)
         yield Change(
             self.part,
             "software",
             reason,
-            (record_step, build_step, steps.MakeLink(self.link, self.path)),
+            (record_step, build_step, MakeLink(self.link, self.path)),
             downgrade=is_downgrade,
         )
 
@@ -362,9 +361,9 @@ class OldSoftware:
         current = facts.links.get(self.link, "")
         old_paths = [path for path in _list_environments(facts, self.link) if path != current]
         if old_paths:
-            removal_steps = (steps.Remove(path) for path in old_paths)
+            removal_steps = (Remove(path) for path in old_paths)
             yield Change(
-                self.part, "old software", "is no longer needed", (*removal_steps, steps.Stamp(ENVIRONMENTS, current))
+                self.part, "old software", "is no longer needed", (*removal_steps, WriteStamp(ENVIRONMENTS, current))
             )
 
 

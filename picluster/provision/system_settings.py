@@ -10,10 +10,11 @@ from collections.abc import Iterator
 
 from picluster.core.model.vitals import SECURITY_UPDATES
 from picluster.provision.node_context import COMMAND_LINE, TIME_SERVERS, VENDOR_WATCHDOG, NodeContext, find_watchdog_state
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import KernelParameters, LineInFile, Resource, build_managed_file
 from picluster.provision.restarts import Effect, Service
 from picluster.provision.settings import Locale, Sysctl, TimeZone
-from picluster.provision.steps import ChangeUnit, Run
 
 PART = "system"
 TIMESYNCD = "systemd-timesyncd"

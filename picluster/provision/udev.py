@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from picluster.provision.node_context import UDEV, NodeContext
+from picluster.provision.remote.steps.system import Run
 from picluster.provision.resources import Dependency, Resource
 from picluster.provision.restarts import Effect
-from picluster.provision.steps import Run
 
 
 def declare_udev_rule(context: NodeContext, part: str, label: str, rule: Dependency, *matches: str) -> Iterator[Resource]:

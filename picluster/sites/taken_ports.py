@@ -13,10 +13,11 @@ from dataclasses import fields
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import ports_stamp_name
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, ListenerFact
 from picluster.provision.node_context import NodeContext, list_planned_services
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.system import Run, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.resources import Resource
 from picluster.provision.restarts import ENABLED_STATES, MISSING_UNIT, RUNNING
 from picluster.services.install.desired_services import PART
@@ -130,7 +131,7 @@ class TakenPorts:
         """Yield a change that sets or clears the stamp, if the ports have become taken or free."""
         if bool(self.conflict) == bool(facts.stamps.get(STAMP)):
             return
-        stamp = (steps.Stamp(STAMP, self.conflict),)
+        stamp = (WriteStamp(STAMP, self.conflict),)
         if self.conflict:
             meaning = (
                 f"{self.conflict}. It keeps running, and until it stops, the reverse proxy and its address skip this Pi"
@@ -153,7 +154,7 @@ class ConfirmedGuards:
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         drop_in = facts.files.get(self.guard.drop_in)
         if self.guard.confirmation.encode() not in ((drop_in and drop_in.content) or b""):
-            step = steps.Run("install", "-D", "--mode=644", "/dev/null", self.guard.confirmation)
+            step = Run("install", "-D", "--mode=644", "/dev/null", self.guard.confirmation)
             what = "reverse proxy" if self.guard.service == REVERSE_PROXY else self.guard.service
             yield Change(PART, what, "may start with these access rules", (step,))
 
@@ -171,10 +172,6 @@ class WaitingUnit(EverywhereUnit):
         pending_change = next(self._plan_changes_while_stopped(facts), None)
         if may_run or pending_change:
             # A reload does nothing here, but with any other step an update would restart the reverse proxy on all nodes.
-            step = (
-                steps.ChangeUnit(self.name, enabled=True, state="stopped")
-                if may_run
-                else steps.RefreshUnit(self.name, "reloaded")
-            )
-            stamps = (stamp for stamp in (pending_change.steps if pending_change else ()) if isinstance(stamp, steps.Stamp))
+            step = ChangeUnit(self.name, enabled=True, state="stopped") if may_run else RefreshUnit(self.name, "reloaded")
+            stamps = (stamp for stamp in (pending_change.steps if pending_change else ()) if isinstance(stamp, WriteStamp))
             yield Change(self.part, self.name.removesuffix(".service"), "waits for its ports", (*stamps, step))

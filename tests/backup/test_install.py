@@ -5,7 +5,10 @@ from dataclasses import replace
 from picluster.controller.plan.node_planner import build_node_plan
 from picluster.inventory import load
 from picluster.provision.node_context import BackupMaterial
-from picluster.provision.steps import ChangeUnit, InstallPackages, MakeDirectory, Remove, Run, Write
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.files import MakeDirectory, Remove, Write
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
 
 DATA = """

@@ -25,9 +25,13 @@ from picluster.failover.wire import Keyring
 from picluster.inventory import load
 from picluster.provision.nodes.pool import MAX_PARALLEL_NODES, NodePool
 from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.stores import DeleteStores
+from picluster.provision.remote.steps.system import Run, WriteStamp
 from picluster.provision.steps import Blob
 from tests.controller.shells import Exchanging, Heard
-from tests.support.calls import answer_with, name_called
+from tests.support.calls import answer_with, name_called, read_steps
 
 OWN, TEXT, KEY_FILE = (f"/etc/picluster/{name}" for name in ("agent.toml", "cluster.toml", "cluster.key"))
 KEY = f"{'1' * 64}\n".encode()
@@ -111,24 +115,26 @@ class Machine:
             agent["holds"] = ["web"] if holder == self.name else []
         return {"files": files, "units": units, "stamps": self.stamps, "agent": agent, "boot_id": self.name}
 
-    def apply_steps(self, step: Mapping[str, object]) -> None:
-        do = str(step["do"])
-        if do == self.cut_before:
+    def apply_steps(self, step) -> None:
+        if step.variant == self.cut_before:
             self.cut_before = ""
             raise AccessError("the connection was lost")
-        self.done.append(f"{do} {step.get('state', '')}".strip())
-        if do == "write":
-            self.files[str(step["path"])] = base64.b64decode(str(step["content"]))
-        elif do == "stamp":
-            self.stamps[str(step["name"])] = str(step["value"])
-        elif do == "restore":
-            self.files.pop(str(step["path"]), None)
-        elif do not in ("run", "delete_stores"):
-            self._control(step)
+        self.done.append(f"{step.variant} {getattr(step, 'state', '')}".strip())
+        match step:
+            case Write(path, content):
+                self.files[path] = content
+            case WriteStamp(name, value):
+                self.stamps[name] = value
+            case Restore(path):
+                self.files.pop(path, None)
+            case Run() | DeleteStores():
+                pass
+            case _:
+                self._control(step)
 
-    def _control(self, step: Mapping[str, object]) -> None:
-        self.enabled = self.enabled if step["enabled"] is None else bool(step["enabled"])
-        match step["state"]:
+    def _control(self, step) -> None:
+        self.enabled = self.enabled if step.enabled is None else step.enabled
+        match step.state:
             case "stopped":
                 self.stop()
             case "restarted" | "started":
@@ -228,11 +234,10 @@ class _Shell(Exchanging):
         if request["do"] == "kept":
             yield {"kind": "kept", "pieces": [], "unseen": []}
             return
-        steps = request["steps"]
-        assert isinstance(steps, list)
-        for number, step in enumerate(steps):
+        for number, step in enumerate(read_steps(request)):
             self._agents.locked(partial(self._machine.apply_steps, step))
             yield {"kind": "done", "step": number, "changed": True}
+        yield from answer_with(None)
 
     def run(self, command: str, emit: Callable[[str], None], *, root: bool = False, timeout_s: float | None = None) -> int:  # noqa: ARG002 (a shell's)
         self._reach()

@@ -188,8 +188,7 @@ class ChildShell(Exchanging):
     def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:
         self.requests.append(request)
         self._session.send({**request, "root": str(self._root)})
-        if request["do"] == "apply":
-            self._session.send_blobs(blobs)
+        self._session.send_blobs(blobs)
         while (answer := self._session.answer()).get("kind") != "end":
             if not answer:
                 raise AccessError("the program there ended before it was done")

@@ -30,8 +30,8 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps, undo_provisioning
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.remote.places import RECORDS
+from picluster.provision.remote.steps.files import Write
 from picluster.provision.remote.steps.stores import BUILD_LOCK
-from picluster.provision.steps import Write
 from picluster.services.builds.install import BuildCache
 from picluster.services.builds.pins import Origin, format_manifest
 from picluster.services.builds.protocol import name_context
@@ -103,8 +103,7 @@ class Pi(Pretended):
     def talk(self, request, blobs=()):
         with Session({"PATH": str(self.programs)}, compiled=True) as session:
             session.send({**request, "root": str(self.root)})
-            if request["do"] == "apply":
-                session.send_blobs(blobs)
+            session.send_blobs(blobs)
             return session.answers()
 
     def run(self, *_, **__):

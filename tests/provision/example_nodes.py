@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Any
 
 from picluster.controller.plan.node_planner import build_node_plan
 from picluster.core.model.inventory import Inventory, Node
@@ -14,8 +12,14 @@ from picluster.inventory import load
 from picluster.provision.facts import AgentFact, Facts, FileFact, InterfaceFact, UnitFact
 from picluster.provision.node_context import Material
 from picluster.provision.plan import NodePlan
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.system import Run, SetHostName, SetSysctl, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.software.unit_files import read_unit_files
-from picluster.provision.steps import Blob, Step, encode_step
+from picluster.provision.steps import Blob, Step
 
 NOW_S = 1_795_000_000.0
 KEY = b"5c0f" * 16 + b"\n"
@@ -214,37 +218,34 @@ def plan(name: str, facts: Facts, inventory: Inventory = CLUSTER, material: Mate
 def apply_steps(facts: Facts, steps: Iterable[Step]) -> Facts:
     """The facts afterwards, as a node would tell them."""
     for step in steps:
-        facts = _DEEDS[step.do](facts, encode_step(step))
+        facts = _DEEDS[step.find_variant_class()](facts, step)
     return facts
 
 
-Request = Mapping[str, Any]
-
-
-def _write(facts: Facts, request: Request) -> Facts:
-    content = base64.b64decode(request["content"])
-    fact = FileFact(hashlib.sha256(content).hexdigest(), request["mode"], request["owner"], content)
-    if request["mode"] == 0o600 and "/authorized_keys" not in request["path"]:
+def _write(facts: Facts, step) -> Facts:
+    content = step.content
+    fact = FileFact(hashlib.sha256(content).hexdigest(), step.mode, step.owner, content)
+    if step.mode == 0o600 and "/authorized_keys" not in step.path:
         fact = replace(fact, content=None)
-    links = {path: target for path, target in facts.links.items() if path != request["path"]}
-    after = replace(facts, files={**facts.files, request["path"]: fact}, links=links)
-    if request["path"] in {"/etc/default/locale", "/etc/locale.conf"}:
+    links = {path: target for path, target in facts.links.items() if path != step.path}
+    after = replace(facts, files={**facts.files, step.path: fact}, links=links)
+    if step.path in {"/etc/default/locale", "/etc/locale.conf"}:
         after = replace(after, locale=content.decode().strip().removeprefix("LANG="))
-    return replace(after, cloud_init="disabled") if request["path"].endswith("cloud-init.disabled") else after
+    return replace(after, cloud_init="disabled") if step.path.endswith("cloud-init.disabled") else after
 
 
-def _remove(facts: Facts, request: Request) -> Facts:
-    gone = request["path"]
+def _remove(facts: Facts, step) -> Facts:
+    gone = step.path
     kept = {path: fact for path, fact in facts.files.items() if path != gone and not path.startswith(f"{gone}/")}
     return replace(facts, files=kept)
 
 
-def _directory(facts: Facts, request: Request) -> Facts:
-    return replace(facts, files={**facts.files, request["path"]: FileFact("", request["mode"], request["owner"])})
+def _directory(facts: Facts, step) -> Facts:
+    return replace(facts, files={**facts.files, step.path: FileFact("", step.mode, step.owner)})
 
 
-def _link(facts: Facts, request: Request) -> Facts:
-    path, target = request["path"], request["target"]
+def _link(facts: Facts, step) -> Facts:
+    path, target = step.path, step.target
     after = replace(facts, links={**facts.links, path: target})
     if path == "/etc/localtime":
         return replace(after, time_zone=target.partition("zoneinfo/")[2])
@@ -252,19 +253,19 @@ def _link(facts: Facts, request: Request) -> Facts:
     return replace(after, files={**after.files, f"{path}/bin/picluster": program}) if program else after
 
 
-def _packages(facts: Facts, request: Request) -> Facts:
-    new = dict.fromkeys(request["names"], "1")
+def _packages(facts: Facts, step) -> Facts:
+    new = dict.fromkeys(step.names, "1")
     units = {f"{name}.service": RUNS for name in new if name == "systemd-timesyncd"}
     return replace(facts, packages={**facts.packages, **new}, packages_broken=False, units={**facts.units, **units})
 
 
-def _unit(facts: Facts, request: Request) -> Facts:
-    name = request["name"]
-    if request["enabled"] is None and not request["state"]:
+def _unit(facts: Facts, step) -> Facts:
+    name = step.name
+    if step.enabled is None and not step.state:
         return facts
     before = facts.units.get(name, UnitFact("loaded", "disabled", "inactive"))
-    enabled = {True: "enabled", False: "disabled", None: before.enabled}[request["enabled"]]
-    active = {"started": "active", "restarted": "active", "stopped": "inactive"}.get(request["state"], before.active)
+    enabled = {True: "enabled", False: "disabled", None: before.enabled}[step.enabled]
+    active = {"started": "active", "restarted": "active", "stopped": "inactive"}.get(step.state, before.active)
     after = replace(facts, units={**facts.units, name: UnitFact("loaded", enabled, active)})
     if name != "picluster.service":
         return after
@@ -275,22 +276,22 @@ def _unit(facts: Facts, request: Request) -> Facts:
     return replace(after, agent=AgentFact("1", name, inventory.cluster, inventory.configuration.epoch, digest))
 
 
-def _sysctl(facts: Facts, request: Request) -> Facts:
-    return replace(facts, sysctls={**facts.sysctls, request["name"]: request["value"]})
+def _sysctl(facts: Facts, step) -> Facts:
+    return replace(facts, sysctls={**facts.sysctls, step.name: step.value})
 
 
-def _host_name(facts: Facts, request: Request) -> Facts:
-    name = request["name"]
+def _host_name(facts: Facts, step) -> Facts:
+    name = step.name
     texts = {"/etc/hostname": f"{name}\n", "/etc/hosts": f"127.0.0.1 localhost\n127.0.1.1 {name}\n"}
     return replace(facts, host_name=name, files={**facts.files, **{path: a_file(text) for path, text in texts.items()}})
 
 
-def _environment(facts: Facts, request: Request) -> Facts:
-    return replace(facts, files={**facts.files, f"{request['path']}/bin/picluster": a_file("#!", 0o755)})
+def _environment(facts: Facts, step) -> Facts:
+    return replace(facts, files={**facts.files, f"{step.path}/bin/picluster": a_file("#!", 0o755)})
 
 
-def _run(facts: Facts, request: Request) -> Facts:
-    words = request["words"]
+def _run(facts: Facts, step) -> Facts:
+    words = step.words
     if words[0] == "date":
         return replace(facts, clock_s=float(words[-1].removeprefix("@")))
     if words[0] == "systemd-sysusers":
@@ -305,22 +306,22 @@ def _run(facts: Facts, request: Request) -> Facts:
     return facts
 
 
-def _stamp(facts: Facts, request: Request) -> Facts:
-    return replace(facts, stamps={**facts.stamps, request["name"]: request["value"]})
+def _stamp(facts: Facts, step) -> Facts:
+    return replace(facts, stamps={**facts.stamps, step.name: step.value})
 
 
-_DEEDS: Mapping[str, Callable[[Facts, Request], Facts]] = {
-    "write": _write,
-    "remove": _remove,
-    "restore": _remove,
-    "directory": _directory,
-    "link": _link,
-    "packages": _packages,
-    "unit": _unit,
-    "refresh_unit": lambda facts, _request: facts,
-    "sysctl": _sysctl,
-    "host_name": _host_name,
-    "environment": _environment,
-    "run": _run,
-    "stamp": _stamp,
+_DEEDS = {
+    Write: _write,
+    Remove: _remove,
+    Restore: _remove,
+    MakeDirectory: _directory,
+    MakeLink: _link,
+    InstallPackages: _packages,
+    ChangeUnit: _unit,
+    RefreshUnit: lambda facts, _step: facts,
+    SetSysctl: _sysctl,
+    SetHostName: _host_name,
+    MakeEnvironment: _environment,
+    Run: _run,
+    WriteStamp: _stamp,
 }

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.provision.facts import Facts
-from picluster.provision.steps import DiscardDamage
+from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.services.card.install import DamagedCard
 from picluster.services.card.places import LIBRARIES
 from tests.monitoring.doctor.faults import facts, findings

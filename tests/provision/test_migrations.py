@@ -10,7 +10,8 @@ from picluster.provision.facts import Facts, FileFact
 from picluster.provision.migrations import FindOlderRelease, plan_removal_of_leftovers, refuse_older_release
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import Reply
-from picluster.provision.steps import ChangeUnit, Remove
+from picluster.provision.remote.steps.files import Remove
+from picluster.provision.remote.steps.units import ChangeUnit
 from tests.controller.plan.test_up import Stage
 from tests.controller.shells import Answering
 

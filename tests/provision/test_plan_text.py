@@ -5,7 +5,7 @@ from __future__ import annotations
 from picluster.core.texts.amounts import join_with_and
 from picluster.provision.plan import EMPTY_VOLUME_NOTICE, RESTART_NOTICE, Change, Detail, NodePlan, Plan
 from picluster.provision.plan_text import describe_plan
-from picluster.provision.steps import Run
+from picluster.provision.remote.steps.system import Run
 
 STEP = Run("true")
 NAME = Change("system", "host name", "is raspberrypi", (STEP,), "-raspberrypi\n+pi{}")

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import base64
 from dataclasses import replace
 
 import pytest
 
+from picluster.core.model.serialization import to_plain
 from picluster.errors import ProvisionError
 from picluster.provision.facts import AgentFact, Facts, FileFact
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Remove, Write
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.resources import AbsentFile, Directory, KernelParameters, LineInFile, Link, Resource, TextFile
 from picluster.provision.settings import (
     Clock,
@@ -23,7 +25,7 @@ from picluster.provision.settings import (
     TimeZone,
     User,
 )
-from picluster.provision.steps import Blob, encode_step
+from picluster.provision.steps import Blob
 from tests.provision.example_nodes import MATERIAL, NOW_S, a_file
 
 FILE = TextFile("system", "/etc/x.conf", b"colour = green\n", mode=0o640, owner="root:adm")
@@ -48,8 +50,8 @@ def with_file(path: str, text: str, mode: int = 0o644, owner: str = "root:root")
 
 def written(change: Change) -> str:
     """What the one file is to say."""
-    (content,) = [str(encode_step(step)["content"]) for step in change.steps if step.do == "write"]
-    return base64.b64decode(content).decode()
+    (content,) = [step.content for step in change.steps if isinstance(step, Write)]
+    return content.decode()
 
 
 @pytest.mark.parametrize(
@@ -101,7 +103,7 @@ def test_a_line_that_is_there_in_another_shape_is_left_alone(there: str) -> None
 def test_a_line_on_top_and_the_rights_of_others() -> None:
     change = only(replace(LINE, at_top=True), with_file("/etc/list", "a\n", 0o640, "root:adm"))
     assert written(change) == "b  two\na\n"
-    assert (encode_step(change.steps[0])["mode"], encode_step(change.steps[0])["owner"]) == (0o640, "root:adm")
+    assert (change.steps[0].mode, change.steps[0].owner) == (0o640, "root:adm")
     mine = replace(LINE, mode=0o600, owner="pi:pi")
     assert reason(mine, with_file("/etc/list", "b\n", 0o644, "pi:pi")) == "has mode 0644, not 0600"
     assert reason(mine, with_file("/etc/list", "b\n", 0o600)) == "belongs to root:root, not pi:pi"
@@ -144,7 +146,7 @@ def test_directories_links_and_what_should_not_be() -> None:
     ]
     gone = AbsentFile("agent", "/etc/old")
     assert reason(gone, Facts()) == ""
-    assert only(gone, with_file("/etc/old", "x\n")).steps[0].do == "remove"
+    assert only(gone, with_file("/etc/old", "x\n")).steps[0] == Remove("/etc/old")
 
 
 @pytest.mark.parametrize(
@@ -193,9 +195,9 @@ def test_the_time_zone() -> None:
     assert reason(berlin, Facts()) == "is UTC"
     assert reason(TimeZone("system", "UTC"), Facts(time_zone="Etc/UTC")) == ""
     known = with_file(berlin.zone_file, "TZif2")
-    assert [step.do for step in only(berlin, known).steps] == ["link"]
+    assert [step.variant for step in only(berlin, known).steps] == ["MakeLink"]
     older = replace(known, files={**known.files, "/etc/timezone": a_file("Etc/UTC\n")})
-    assert [step.do for step in only(berlin, older).steps] == ["write", "link"]
+    assert [step.variant for step in only(berlin, older).steps] == ["Write", "MakeLink"]
     with pytest.raises(ProvisionError, match="no time zone Europe/Berlin"):
         list(berlin.plan_changes(Facts(packages={"tzdata": "2026"})))
 
@@ -205,17 +207,20 @@ def test_a_locale_is_made_before_it_is_named() -> None:
     assert reason(german, Facts(locale="de_DE.UTF-8")) == ""
     facts = replace(with_file("/etc/locale.gen", "# de_DE.UTF-8 UTF-8\n"), locale="en_GB.UTF-8")
     steps = only(german, facts).steps
-    assert [step.do for step in steps] == ["write", "run", "write"]
-    assert [encode_step(step).get("path") for step in steps] == ["/etc/locale.gen", None, "/etc/default/locale"]
+    assert [step.variant for step in steps] == ["Write", "Run", "Write"]
+    assert [to_plain(step).get("path") for step in steps] == ["/etc/locale.gen", None, "/etc/default/locale"]
     newer = replace(facts, links={"/etc/default/locale": "../locale.conf"})
-    assert encode_step(only(german, newer).steps[-1])["path"] == "/etc/locale.conf"
-    assert [step.do for step in only(german, with_file("/etc/locale.gen", "de_DE.UTF-8 UTF-8\n")).steps] == ["run", "write"]
+    assert to_plain(only(german, newer).steps[-1])["path"] == "/etc/locale.conf"
+    assert [step.variant for step in only(german, with_file("/etc/locale.gen", "de_DE.UTF-8 UTF-8\n")).steps] == [
+        "Run",
+        "Write",
+    ]
 
 
 def test_all_missing_packages_are_one_change() -> None:
     resource = Packages("packages", ("a", "b", "c"))
     change = only(resource, Facts(packages={"b": "1"}))
-    assert (change.what, encode_step(change.steps[0])["names"]) == ("packages a, c", ["a", "c"])
+    assert (change.what, change.steps[0].names) == ("packages a, c", ("a", "c"))
     assert reason(resource, Facts(packages=dict.fromkeys("abc", "1"))) == ""
     assert only(Packages("packages", ("a",)), Facts()).what == "package a"
 
@@ -225,13 +230,13 @@ def test_a_package_that_was_none_the_last_time_is_tried_again_by_itself() -> Non
     assert resource.question.stamps == ("no-such-packages",)
     first, again = resource.plan_changes(Facts(stamps={"no-such-packages": "htpo other"}))
     assert (first.what, first.unmet) == ("packages nftables, htop", "")
-    assert encode_step(first.steps[0])["wished"] == ["htop"]
-    assert (encode_step(again.steps[0])["names"], again.unmet) == (["htpo"], "htpo: no such package")
+    assert first.steps[0].wished == ("htop",)
+    assert (again.steps[0].names, again.unmet) == (("htpo",), "htpo: no such package")
 
 
 def test_a_broken_dpkg_is_repaired_even_where_nothing_is_missing() -> None:
     change = only(Packages("packages", ()), Facts(packages_broken=True))
-    assert encode_step(change.steps[0])["names"] == []
+    assert change.steps[0].names == ()
     assert change.what == "dpkg"
 
 
@@ -267,7 +272,7 @@ def test_software_counts_once_it_is_whole_and_linked() -> None:
     assert reason(old, there) == ""
     assert reason(old, replace(there, files={})) == "is incomplete"
     change = only(new, there)
-    assert [step.do for step in change.steps] == ["stamp", "environment", "link"]
+    assert [step.variant for step in change.steps] == ["WriteStamp", "MakeEnvironment", "MakeLink"]
     assert change.steps[1].blobs == MATERIAL.wheels
 
 
@@ -306,10 +311,7 @@ def test_old_software_goes_and_that_of_others_stays() -> None:
     linked = Facts(links={"/opt/p": "/opt/p-2"})
     assert reason(resource, linked) == ""
     listed = replace(linked, stamps={"environments": "/opt/p-1\n/opt/p-2\n/srv/theirs"})
-    assert [encode_step(step) for step in only(resource, listed).steps] == [
-        {"do": "remove", "path": "/opt/p-1"},
-        {"do": "stamp", "name": "environments", "value": "/opt/p-2"},
-    ]
+    assert only(resource, listed).steps == (Remove("/opt/p-1"), WriteStamp("environments", "/opt/p-2"))
     new = Software("agent", "/opt/p-3", "/opt/p", "p", MATERIAL.wheels)
     theirs = only(new, Facts(links={"/opt/p": "/srv/theirs"}))
-    assert encode_step(theirs.steps[0])["value"] == "/opt/p-3"
+    assert theirs.steps[0].value == "/opt/p-3"

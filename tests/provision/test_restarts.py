@@ -7,12 +7,15 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.model.serialization import to_plain
 from picluster.provision.compare import compare_resources
 from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect, Service
-from picluster.provision.steps import ChangeUnit, Run, encode_step
 from tests.provision.example_nodes import RUNS, a_file, apply_steps
 
 UNIT_FILE = TextFile("agent", "/etc/unit", b"unit 2\n")
@@ -28,7 +31,7 @@ def changes(facts: Facts, resources: Sequence[Resource] = ALL) -> tuple[Change, 
 
 
 def states(facts: Facts) -> list[object]:
-    return [encode_step(step)["state"] for change in changes(facts) for step in change.steps if step.do == "unit"]
+    return [step.state for change in changes(facts) for step in change.steps if isinstance(step, ChangeUnit)]
 
 
 def test_it_is_restarted_or_reloaded_by_what_has_changed() -> None:
@@ -80,7 +83,7 @@ def test_a_masked_unit_is_left_alone_only_if_it_may_idle() -> None:
 
 def test_what_it_says_of_itself_counts() -> None:
     (change,) = changes(NEW, [replace(SERVICE, stale="lives by other files")])
-    assert (change.reason, encode_step(change.steps[0])["state"]) == ("lives by other files", "reloaded")
+    assert (change.reason, change.steps[0].state) == ("lives by other files", "reloaded")
 
 
 def test_a_handler_that_was_cut_off_is_found_missing() -> None:
@@ -89,7 +92,7 @@ def test_a_handler_that_was_cut_off_is_found_missing() -> None:
     for done in range(len(whole) + 1):
         then = apply_steps(OLD, whole[:done])
         rest = [step for change in changes(then) for step in change.steps]
-        order = [encode_step(step).get("path") or encode_step(step).get("state") for step in [*whole[:done], *rest]]
+        order = [to_plain(step).get("path") or to_plain(step).get("state") for step in [*whole[:done], *rest]]
         assert "restarted" in order
         assert order.index("/etc/unit") < len(order) - 1 - order[::-1].index("restarted")
         assert changes(apply_steps(then, rest)) == ()
@@ -111,7 +114,7 @@ def test_a_change_that_is_taken_back_by_hand_is_not_believed() -> None:
     edited = replace(settled, files={**settled.files, "/etc/unit": a_file("mine\n")})
     assert states(edited) == ["restarted"]
     whole = [step for change in changes(edited) for step in change.steps]
-    file_written = next(index for index, step in enumerate(whole) if step.do == "write") + 1
+    file_written = next(index for index, step in enumerate(whole) if isinstance(step, Write)) + 1
     assert states(apply_steps(edited, whole[:file_written])) == ["restarted"]
 
 
@@ -121,6 +124,13 @@ def test_an_effect_takes_place_once_for_all_that_it_lives_by() -> None:
     )
     found = changes(OLD, (UNIT_FILE, SETTINGS, effect))
     assert [change.what for change in found] == ["/etc/unit", "/etc/settings", "sshd"]
-    assert [step.do for change in found for step in change.steps] == ["stamp", "write", "write", "run", "unit", "stamp"]
+    assert [type(step) for change in found for step in change.steps] == [
+        WriteStamp,
+        Write,
+        Write,
+        Run,
+        ChangeUnit,
+        WriteStamp,
+    ]
     assert changes(NEW, (UNIT_FILE, SETTINGS, effect)) == ()
     assert [change.what for change in changes(replace(NEW, stamps={"ssh.service": ""}), (UNIT_FILE, effect))] == ["sshd"]

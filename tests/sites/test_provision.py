@@ -10,7 +10,7 @@ from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.provision.facts import ListenerFact
 from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
-from picluster.provision.steps import encode_step
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.sites.checks import check_ports
 from picluster.sites.taken_ports import STAMP, describe_rivals, find_rivals
 from tests.provision.example_nodes import BOOKWORM, MATERIAL, apply_steps, plan
@@ -44,7 +44,7 @@ def planned(facts, sites=SITES, **certificates):
 
 def states(found):
     """What is done to units."""
-    return {step["name"]: step["state"] for step in map(encode_step, found.steps) if step["do"] == "unit" and step["state"]}
+    return {step.name: step.state for step in found.steps if isinstance(step, ChangeUnit) and step.state}
 
 
 def test_a_second_run_has_nothing_to_do_and_a_new_certificate_closes_no_connection():

@@ -11,7 +11,7 @@ import pytest
 
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import load_installed
-from picluster.provision.steps import Stamp
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.containers.private_values import collect_all_values, reveal_service
 from picluster.services.updates.versions import has_settings_of
@@ -49,7 +49,7 @@ def list_layers(inventory):
 def test_an_owners_folder_has_the_same_digests(folder, released):
     Home(folder, {}, {"one": "example\n"})
     plans, _ = Edition(folder / "home.toml").survey(make_cards())
-    stamps = {step.name: step.value for step in plans[0].steps if isinstance(step, Stamp)}
+    stamps = {step.name: step.value for step in plans[0].steps if isinstance(step, WriteStamp)}
     versions = {name: Version.from_stamp_text(stamps[stamp_name(name)]) for name in released["versions"]}
     assert sorted({part.to_stored() for version in versions.values() for part in version.parts}) == released["parts"]
     assert {name: version.digest for name, version in versions.items()} == released["versions"]

@@ -17,7 +17,7 @@ from picluster.errors import ProvisionError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed
 from picluster.provision.remote.places import INVENTORY
-from picluster.provision.steps import Stamp
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import STAMPS, PartKind, Version, stamp_name
 from picluster.services.containers.private_values import collect_all_values, reveal_inventory
 from picluster.services.updates.system import actions, program
@@ -162,7 +162,7 @@ def test_the_owners_unchanged_folder_is_the_installed_version(tmp_path, release)
     stored = unpack("updates", release, tmp_path)
     Home(stored / "desk", {}, {})
     plans, _ = Edition(stored / "desk/home.toml").survey(make_cards())
-    stamps = {step.name: step.value for step in plans[0].steps if isinstance(step, Stamp)}
+    stamps = {step.name: step.value for step in plans[0].steps if isinstance(step, WriteStamp)}
     for group in GROUPS:
         installed = installed_version(group, stored / "updated" / STAMPS.lstrip("/"))
         differing = {*installed.parts} ^ {*Version.from_stamp_text(stamps[stamp_name(group)]).parts}

@@ -2,9 +2,10 @@
 
 import json
 
-from picluster.core.model.serialization import to_plain
+from picluster.core.model.serialization import from_plain, to_plain
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.program import run_call
+from picluster.provision.steps import Step
 
 
 def name_called(request):
@@ -23,3 +24,8 @@ def answer_directly(node, request):
         return answer_with(run_call(node, json.loads(json.dumps(request))))
     except Failure as failure:
         return [{"kind": "failed", "error": str(failure)}]
+
+
+def read_steps(request):
+    """The steps that a request applies."""
+    return from_plain(list[Step], request["arguments"]["steps"])

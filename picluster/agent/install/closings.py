@@ -15,7 +15,7 @@ from picluster.inventory.stored import read_installed
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
-from picluster.provision.steps import Stamp
+from picluster.provision.remote.steps.system import WriteStamp
 
 PART = "services"
 
@@ -50,7 +50,7 @@ class Closings:
         listed = set(facts.stamps.get(self.stamp, "").splitlines())
         if listed == closings.keys():
             return
-        steps = (Stamp(self.stamp, "\n".join(sorted(closings))),)
+        steps = (WriteStamp(self.stamp, "\n".join(sorted(closings))),)
         earlier = read_installed(self.installed)
         noticed = [one for one in closings.values() if one.subject not in listed and earlier and one.has_existed(earlier)]
         for closing in noticed:

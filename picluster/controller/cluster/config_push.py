@@ -33,7 +33,6 @@ from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.stored import read_app_files, read_installed
-from picluster.provision import steps
 from picluster.provision.compare import build_facts_query, compare_resources
 from picluster.provision.facts import AgentFact, Facts
 from picluster.provision.node_context import Material, NodeContext, file_text_of
@@ -43,6 +42,7 @@ from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import RUNNING, Service
 from picluster.volumes.install import replicator
@@ -299,7 +299,7 @@ class _NodePush:
         unit = facts.units.get(replicator.UNIT)
         if unit is None or unit.active not in RUNNING or (agent is not None and agent.epoch == epoch):
             return changes
-        restart = steps.ChangeUnit(replicator.UNIT, state="restarted")
+        restart = ChangeUnit(replicator.UNIT, state="restarted")
         # Before the agent, whose epoch shows that all is done.
         return (*changes[:-1], Change(PART, "picluster-volumes", "still uses the old voter list", (restart,)), *changes[-1:])
 
@@ -319,8 +319,7 @@ def _to_push_outcome(inspection: Outcome[_StateBeforePush]) -> Outcome[PushResul
 
 def _replace_reload_by_restart(change: Change) -> Change:
     new_steps = [
-        steps.ChangeUnit(UNIT, enabled=True, state="restarted") if isinstance(step, steps.ChangeUnit) else step
-        for step in change.steps
+        ChangeUnit(UNIT, enabled=True, state="restarted") if isinstance(step, ChangeUnit) else step for step in change.steps
     ]
     return replace(change, steps=tuple(new_steps))
 

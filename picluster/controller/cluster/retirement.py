@@ -23,7 +23,11 @@ from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
-from picluster.provision.steps import ChangeUnit, DeleteStores, RemoveImages, Restore, Run
+from picluster.provision.remote.steps.images import RemoveImages
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.stores import DeleteStores
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.versions import STAMPS
 from picluster.runtime.rules.rule_file import RULES
 from picluster.services.firewall.install import REMOVE_RULES

@@ -14,8 +14,11 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run, WriteStamp
+from picluster.provision.remote.steps.units import RefreshUnit
 from picluster.provision.restarts import MISSING_UNIT
-from picluster.provision.steps import RefreshUnit, Run, Stamp, Step, Write
+from picluster.provision.steps import Step
 from picluster.provision.versions import STAMPS, Version, VersionPart, stamp_name
 from picluster.services.install.node_services import PART
 from picluster.services.updates.versions import MOST_EARLIER, compute_part_digest, make_version_stamps
@@ -94,7 +97,7 @@ def _list_steps(access: AccessList, facts: Facts, content: bytes, version: Versi
     stamps = make_version_stamps(version) if version.parts else ()
     is_serving = facts.units.get(unit, MISSING_UNIT).active in ("active", "reloading")
     return (
-        Stamp(f"{unit}.reload", ""),
+        WriteStamp(f"{unit}.reload", ""),
         Write(access.path, content, file.mode, file.owner, secret=True),
         *((RefreshUnit(unit, "reloaded"), *stamps) if is_serving else (*stamps, Run("sh", "-c", RELOAD_IF_ACTIVE, unit))),
         Run("rm", "-f", f"{STAMPS}/{unit}.reload"),

@@ -16,7 +16,7 @@ from picluster.provision.nodes.node_client import StepCounts, apply_steps, label
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
-from picluster.provision.steps import ChangeUnit
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.services.orders.control import describe_broken_change
 
 AGENT_UNIT = "picluster.service"

@@ -39,10 +39,11 @@ from picluster.provision.node_context import (
     Material,
     NodeContext,
 )
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Directory, LineInFile, Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import Clock, HostName, Packages
-from picluster.provision.steps import ChangeUnit, Run
 from picluster.services.firewall.install import Firewall, list_saved_rules_resources
 from picluster.services.install import desired_services
 from picluster.services.old_addresses import install as old_addresses

@@ -16,9 +16,12 @@ from picluster.inventory.apps import apps_of
 from picluster.provision.facts import AgentFact
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change, Detail
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import LoadImage
 from picluster.provision.settings import MAX_CLOCK_ERROR_S, describe_time_span
 from picluster.provision.software import wheels
-from picluster.provision.steps import InstallPackages, LoadImage, MakeEnvironment, Write
 from picluster.services.install import desired_services
 from picluster.services.install.service_resources import REMOVAL_REASON
 from picluster.services.old_addresses.ports import find_given_up_address

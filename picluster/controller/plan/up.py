@@ -44,7 +44,10 @@ from picluster.power.reboots import reboot
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, ChangeTarget, NodePlan, Plan, TargetKind
-from picluster.provision.steps import ChangeUnit, Stamp, Step, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
+from picluster.provision.steps import Step
 from picluster.services.mounted_folders.commands.delivery import FILE_CONFLICT, FolderDelivery
 from picluster.services.updates.deployment import DeploymentResult
 from picluster.services.updates.planner import UpdatePlanner
@@ -291,4 +294,4 @@ def _is_proven_by_trials(survey: Survey, deployed: DeploymentResult) -> bool:
 
 def _writes_or_reloads(step: Step) -> bool:
     """Return whether the step only writes a file or a stamp, or reloads a unit."""
-    return isinstance(step, Write | Stamp) or (isinstance(step, ChangeUnit) and step.state == "reloaded")
+    return isinstance(step, Write | WriteStamp) or (isinstance(step, ChangeUnit) and step.state == "reloaded")

@@ -40,7 +40,7 @@ from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
-from picluster.provision.steps import InstallPackages
+from picluster.provision.remote.steps.apt import InstallPackages
 from picluster.provision.versions import PartKind
 from picluster.services.install.service_resources import ORDERS, get_installed_entries, unit_entry
 

@@ -25,6 +25,24 @@ COLLECTIONS: dict[object, Callable[[Iterable[object]], object]] = {
     Sequence: tuple,
     Collection: tuple,
 }
+LOCAL = {"is_local": True}
+"""The metadata of a dataclass's field that is neither written nor read."""
+
+
+class Variant:
+    """A class that inherits directly from this is the type of a choice among its own direct subclasses, which are
+    dataclasses with different names. The reader must have imported them."""
+
+    __slots__ = ()
+
+    @property
+    def variant(self) -> str:
+        return self.find_variant_class().__name__
+
+    @classmethod
+    def find_variant_class(cls) -> type:
+        """Return the class as which the value is read: a subclass of one of the choices is read as that choice."""
+        return cls.__mro__[cls.__mro__.index(Variant) - 2]
 
 
 class MismatchError(TypeError, ValueError):
@@ -71,13 +89,17 @@ def from_plain(kind: type[Value], data: Plain) -> Value:
 
 @cache
 def _list_field_names(kind: Any) -> tuple[str, ...] | None:
-    return tuple(field.name for field in dataclasses.fields(kind)) if dataclasses.is_dataclass(kind) else None
+    if not dataclasses.is_dataclass(kind):
+        return None
+    names = tuple(field.name for field in dataclasses.fields(kind) if field.metadata != LOCAL)
+    return ("variant", *names) if Variant in cast("type", kind).__mro__ else names
 
 
 @cache
 def _build_field_readers(kind: Any) -> tuple[tuple[str, Any, Reader], ...]:
     field_types = get_type_hints(kind)
-    return tuple((name, field_types[name], _build_reader(field_types[name])) for name in _list_field_names(kind) or ())
+    names = (name for name in _list_field_names(kind) or () if name in field_types)
+    return tuple((name, field_types[name], _build_reader(field_types[name])) for name in names)
 
 
 @cache
@@ -103,6 +125,8 @@ def _build_reader(kind: Any) -> Reader:
 def _build_class_reader(kind: type) -> Reader:
     if issubclass(kind, enum.Enum):
         return partial(_read_enum, kind)
+    if Variant in kind.__bases__:
+        return partial(_read_variant, kind)
     if dataclasses.is_dataclass(kind):
         return partial(_read_dataclass, kind)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
@@ -138,6 +162,16 @@ def _read_bytes(data: Plain) -> bytes:
         return binascii.a2b_base64(_require_type(str, data), strict_mode=True)
     except ValueError:
         raise MismatchError("base64", data) from None
+
+
+def _read_variant(base: type, data: Plain) -> object:
+    """Adding slots replaces a class, and the first one may still be listed. So the last one counts."""
+    name = _require_type(dict, data).get("variant")
+    choices: list[type] = base.__subclasses__()
+    for kind in reversed(choices):
+        if kind.__name__ == name:
+            return _read_dataclass(kind, data)
+    raise MismatchError(f"a known {base.__name__}", data)
 
 
 def _read_dataclass(kind: Any, data: Plain) -> object:

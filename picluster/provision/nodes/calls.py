@@ -112,13 +112,15 @@ def _call_function(shell: Shell, request: Call[Value], on_line: Report, on_progr
     ):
         return inspected
     results = []
-    for answer in shell.talk(request.message(), ()):
+    for answer in shell.talk(request.message(), request.blobs):
         _raise_if_refused(answer)
         match answer.get("kind"):
             case "wait":
                 on_progress(str(answer.get("text", "")))
             case "output":
                 on_line(str(answer.get("text", "")))
+            case "begin" | "done" | "failed" if request.on_step:
+                request.on_step(answer)
             case "result":
                 results.append(answer)
     return request.read(last_answer(results).get("value"))
@@ -144,7 +146,7 @@ def _ask_remote_program(shell: Shell, request: RemoteRequest[Value], on_progress
 def _receive_answers(shell: Shell, request: RemoteRequest[Any], on_progress: Report) -> Iterator[Answer]:
     """Send a request to the uploaded program, and yield its answers. Messages about waiting go to `on_progress` instead.
     Raises ProvisionError if the node refuses."""
-    for answer in shell.talk({"do": request.do, **request.message()}, request.blobs()):
+    for answer in shell.talk({"do": request.do, **request.message()}, ()):
         _raise_if_refused(answer)
         if answer.get("kind") == "wait":
             on_progress(str(answer.get("text", "")))

@@ -5,9 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
@@ -15,11 +16,13 @@ from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.progress import Progress, ProgressKind
-from picluster.provision.nodes.requests import RemoteRequest, call
+from picluster.provision.nodes.requests import Call, call
 from picluster.provision.nodes.shell import Answer, Shell
-from picluster.provision.plan import Change
 from picluster.provision.remote.facts import collect_facts
-from picluster.provision.steps import Blob, Step, StoredBlob, encode_step
+from picluster.provision.steps import Blob, Step, StoredBlob
+
+if TYPE_CHECKING:  # it imports the steps, which most commands do not need
+    from picluster.provision.plan import Change
 
 FACTS_TIMEOUT_S = 90.0
 """How long a node may be silent when asked for its facts: a Pi Zero compiles the program first, and dpkg is slow on old
@@ -45,46 +48,6 @@ class StepCounts:
     """Steps that changed something."""
 
 
-class _StepsRequest(RemoteRequest[StepCounts]):
-    """A request whose steps are reported to the listener while the node works."""
-
-    who: str
-    listener: _StepListener
-
-    def message(self) -> Mapping[str, object]:
-        return {"who": self.who}
-
-    def read(self, answers: Iterable[Answer]) -> StepCounts:
-        for answer in answers:
-            self.listener.handle_answer(answer)
-        return self.listener.require_completion()
-
-
-class _ApplySteps(_StepsRequest):
-    """Apply steps on a node, after sending it the blobs that it lacks."""
-
-    do = "apply"
-    steps: Sequence[Step]
-    missing: Sequence[Blob]
-
-    def message(self) -> Mapping[str, object]:
-        """Return the JSON fields for the node: the controller's name, the steps, and the sizes of the blobs that follow."""
-        return {
-            "who": self.who,
-            "steps": [encode_step(step) for step in self.steps],
-            "blobs": {blob.digest: blob.size for blob in self.missing},
-            "comment": f"{len(self.steps)} steps",
-        }
-
-    def blobs(self) -> Sequence[Blob]:
-        """Return the blobs that the node lacks, which are sent after the message."""
-        return self.missing
-
-
-class _UndoEverything(_StepsRequest):
-    do = "undo"
-
-
 def label_steps(changes: Iterable[Change]) -> tuple[LabelledStep, ...]:
     return tuple(LabelledStep(step, change.what) for change in changes for step in change.steps)
 
@@ -103,24 +66,25 @@ def apply_steps(
 
     Raises ProvisionError if a step fails, or if another controller is at work there.
     """
-    blobs = _select_missing_blobs([blob for labelled_step in steps for blob in labelled_step.step.blobs], stored_digests)
-    listener = _StepListener(node, [labelled_step.label for labelled_step in steps], emit)
-    request = _ApplySteps(
-        who, listener, [labelled_step.step for labelled_step in steps], _add_upload_progress(blobs, node, emit)
-    )
-    return send(shell, request, on_progress=listener.report_wait)
+    bare_steps = [labelled_step.step for labelled_step in steps]
+    missing = {blob.digest: blob for step in bare_steps for blob in step.blobs if blob.digest not in stored_digests}
+    request = build_steps_call(who, bare_steps, _add_upload_progress(list(missing.values()), node, emit))
+    return _StepListener(node, [labelled_step.label for labelled_step in steps], emit).follow(shell, request)
+
+
+def build_steps_call(who: str, steps: Sequence[Step], blobs: Sequence[Blob]) -> Call[None]:
+    from picluster.provision.remote.apply import change_node  # noqa: PLC0415  most commands only ask
+
+    modules = sorted({step.find_variant_class().__module__ for step in steps})
+    return replace(call(change_node, who, steps, blobs), modules=modules, blobs=blobs)
 
 
 def undo_provisioning(shell: Shell, node: str, who: str, emit: Emit) -> StepCounts:
     """Remove all that picluster installed on the node, and restore what it replaced. `who` names this controller in the
     node's lock, and `emit` gets the progress."""
-    listener = _StepListener(node, [], emit)
-    return send(shell, _UndoEverything(who, listener), on_progress=listener.report_wait)
+    from picluster.provision.remote.undo import undo_manifest  # noqa: PLC0415  most commands only ask
 
-
-def _select_missing_blobs(blobs: Iterable[Blob], stored_digests: Collection[str]) -> tuple[Blob, ...]:
-    """Return the blobs that the node does not have, each once. `stored_digests` are the digests of those that it has."""
-    return tuple({blob.digest: blob for blob in blobs if blob.digest not in stored_digests}.values())
+    return _StepListener(node, [], emit).follow(shell, call(undo_manifest, who))
 
 
 def _add_upload_progress(blobs: Sequence[Blob], node: str, emit: Emit) -> tuple[Blob, ...]:
@@ -155,32 +119,23 @@ class _StepListener:
         self.done = 0
         self.changed = 0
 
-    def handle_answer(self, answer: Answer) -> None:
-        """Report the start or the output of a step, or count the step as done. Raises ProvisionError if it has failed."""
-        text = str(answer.get("text", ""))
+    def follow(self, shell: Shell, request: Call[None]) -> StepCounts:
+        """Send the call, and report its progress. Raises ProvisionError if a step fails."""
+        report_output = partial(self._report_progress, ProgressKind.OUTPUT)
+        report_wait = partial(self._report_progress, ProgressKind.WAIT)
+        send(shell, replace(request, on_step=self._handle_answer), report_output, report_wait)
+        return StepCounts(self.done, self.changed)
+
+    def _handle_answer(self, answer: Answer) -> None:
         match answer.get("kind"):
             case "begin":
-                self._current_label = self._find_step_label(answer) or text or self._current_label
+                self._current_label = self._find_step_label(answer) or str(answer.get("text", "")) or self._current_label
                 self._report_progress(ProgressKind.STEP, self._current_label)
-            case "output":
-                self._report_progress(ProgressKind.OUTPUT, text)
             case "done":
                 self.done += 1
                 self.changed += bool(answer.get("changed"))
             case "failed":
                 raise ProvisionError(self._describe_failure(answer))
-
-    def report_wait(self, text: str) -> None:
-        self._report_progress(ProgressKind.WAIT, text)
-
-    def require_completion(self) -> StepCounts:
-        """Return how many steps were done and changed something. Raises ProvisionError if the node stopped before the last
-        step."""
-        if self.done < len(self._labels):
-            raise ProvisionError(
-                f"the node stopped after step {self.done} of {len(self._labels)} for an unknown reason; run this again"
-            )
-        return StepCounts(self.done, self.changed)
 
     def _find_step_label(self, answer: Answer) -> str:
         """Return the label of the step that the answer refers to, or an empty string if it has none."""

@@ -116,6 +116,10 @@ class Call(NodeRequest[Value]):
     answer counts unless it is None."""
     modules: Sequence[str] = ()
     """Further modules that the node imports first."""
+    blobs: Sequence[Blob] = ()
+    """Their content follows the call. The function must read all of it, with `node.controller.read_chunks`."""
+    on_step: Callable[[Answer], None] | None = None
+    """Gets the node's answers about the beginning, the end and the failure of each step."""
 
     def message(self) -> dict[str, object]:
         return {
@@ -152,10 +156,6 @@ class RemoteRequest(NodeRequest[Value]):
         """Return the JSON fields that are sent to the node beside the request's name. By default, these are all fields of
         the dataclass."""
         return {field.name: to_plain(getattr(self, field.name)) for field in fields(self)}
-
-    def blobs(self) -> Sequence[Blob]:
-        """Return the files that follow the message."""
-        return ()
 
     def inspection(self) -> SoftwareRequest[Value | None] | None:
         """Return the same question for `picluster.cli.inspection`, if there is one. That is asked first, since it needs no

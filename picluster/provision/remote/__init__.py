@@ -12,8 +12,8 @@ process's memory. So both ends always have the same version.
     then as many bytes                 ──▶       `standalone_loader` provides the modules, `program` reads requests
     {"function": "MODULE:NAME",
      "arguments": {…}, "sources": …}   ──▶
-    {"blob": DIGEST, "size": n}, bytes
-    {"end": true}                      ──▶       only for a function that reads blobs
+    the bytes of the call's blobs      ──▶       the arguments have their sizes
+                                       ◀──       {"kind": "begin", "step": n}, {"kind": "done", …}, if it works in steps
                                        ◀──       {"kind": "wait", "text": …}, {"kind": "output", "text": …}
                                        ◀──       {"kind": "result", "value": …}, or "failed" or "busy"
                                        ◀──       {"kind": "end"}

@@ -20,7 +20,6 @@ from picluster.provision.remote.card.spare_file import lend_spare_space
 from picluster.provision.remote.failure import Busy, Failure, build_write_failure
 from picluster.provision.remote.marks import STOP_HAS_ENDED
 from picluster.provision.remote.node import Node
-from picluster.provision.remote.protocol import ControllerChannel
 
 LOCK = "/run/picluster-provision.lock"
 IMMUTABLE = "/var/lib/picluster-volumes/_immutable"
@@ -37,12 +36,6 @@ os.fsync(folder)"""
 """`chattr -i`, which a node may lack (man 2 ioctl_iflags). The bind mount shows the folder below an open volume."""
 MAX_LOCK_FILE_BYTES = 4_096
 TRIES = 80  # 8 s: a controller times out after 12 s
-
-
-def serve(_channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    """Handle the request `check`: take and release the node's lock, which raises Busy if another controller holds it."""
-    with lock_node(node, request.get("who", "")):
-        pass
 
 
 @contextmanager

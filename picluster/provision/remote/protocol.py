@@ -34,6 +34,17 @@ class Controller:
     def report_output(self, text: str) -> None:
         """Pass on a line of a command's output."""
 
+    def begin_step(self, step: int, text: str = "") -> None:
+        """Say that the step with this index begins, to which the following reports refer. Raises `ControllerGone` instead if
+        the controller has disconnected."""
+
+    def end_step(self, changed: bool) -> None:
+        """Say that the present step is complete, and whether it has changed anything."""
+
+    def read_chunks(self, size: int) -> Iterator[bytes]:  # noqa: ARG002  nothing arrives
+        """Yield the next `size` bytes of the call's blobs in pieces. Raises `ControllerGone` if they do not arrive."""
+        raise ControllerGone
+
     def is_disconnected(self) -> bool:
         return False
 
@@ -58,18 +69,7 @@ class ControllerChannel(Controller):
             raise TypeError(f"expected a JSON object, got {type(request).__name__}")
         return request
 
-    def read_blob_headers(self) -> Iterator[tuple[str, int]]:
-        """Yield the digest and size of each blob that follows a request. The caller must read a blob's bytes before it takes
-        the next header."""
-        while True:
-            with limit_time(RECEIVING_S, _raise_gone):
-                header = self.read_request()
-            if header.get("end"):
-                return
-            yield str(header["blob"]), int(header["size"])
-
     def read_chunks(self, size: int) -> Iterator[bytes]:
-        """Yield the next `size` bytes from the controller in pieces. Raises `ControllerGone` if they do not arrive."""
         while size:
             with limit_time(RECEIVING_S, _raise_gone):
                 chunk = self._incoming.read1(min(size, 1 << 16))
@@ -104,8 +104,9 @@ class ControllerChannel(Controller):
         except OSError:
             self.hung_up = True
 
-    def report_start(self, step: int, text: str = "") -> None:
-        """Tell the controller that the step with this index begins. The following answers refer to it."""
+    def begin_step(self, step: int, text: str = "") -> None:
+        if self.is_disconnected():
+            raise ControllerGone
         self._step = step
         self.send("begin", step=step, **({"text": text} if text else {}))
 
@@ -115,8 +116,7 @@ class ControllerChannel(Controller):
     def report_output(self, text: str) -> None:
         self.send("output", step=self._step, text=text[:LONGEST_TEXT])
 
-    def report_done(self, changed: bool) -> None:
-        """Tell the controller that the current step is complete, and whether it has changed anything."""
+    def end_step(self, changed: bool) -> None:
         self.send("done", step=self._step, changed=changed)
 
     def report_failure(self, error: str) -> None:

@@ -12,7 +12,6 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Sequence
 from itertools import groupby
-from typing import Any
 
 from picluster.core.node_stores import STORES, Fate
 from picluster.core.portable.atomic import sync_directory
@@ -20,7 +19,6 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.manifest import Entry
 from picluster.provision.remote.node import STATE, Node
-from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.accounts import remove_group, remove_member, remove_user
 from picluster.provision.remote.steps.apt import record_new_packages, remove_packages
@@ -28,7 +26,7 @@ from picluster.provision.remote.steps.environment import locate_build_directory
 from picluster.provision.remote.steps.images import remove_image
 from picluster.provision.remote.steps.kernel import read_sysctl, write_sysctl
 from picluster.provision.remote.steps.restore import restore_path
-from picluster.provision.remote.steps.stores import delete_stores
+from picluster.provision.remote.steps.stores import DeleteStores
 from picluster.provision.remote.steps.units import reload_units, restore_unit
 
 AGENT = "picluster.service"
@@ -36,22 +34,15 @@ RUNTIME_PROGRAMS = ("/usr/local/libexec/picluster-step", "/usr/local/libexec/pic
 """Units call it until they are restored. After an upgrade it is newer than they are, so it goes last, with its folders."""
 
 
-def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    """Handle the request `undo`: lock the node, and undo all that picluster has changed on it."""
-    with lock_node(node, request.get("who", "")):
-        undo_manifest(StepContext(node), channel)
-
-
-def undo_manifest(context: StepContext, channel: ControllerChannel) -> None:
-    """Undo every change in the node's manifest, delete /var/lib/picluster, and report each step. Raises Failure if an entry
-    cannot be undone, and `ControllerGone` if the controller disconnects."""
-    record_new_packages(context)
-    steps = _plan_undo(context)
-    for index, (label, action) in enumerate(steps):
-        if channel.is_disconnected():
-            raise ControllerGone
-        channel.report_start(index, label)
-        channel.report_done(action())
+def undo_manifest(node: Node, who: str) -> None:
+    """Lock the node, undo every change in its manifest, and delete /var/lib/picluster. Raises Failure if an entry cannot be
+    undone, and `ControllerGone` if the controller disconnects."""
+    with lock_node(node, who):
+        context = StepContext(node)
+        record_new_packages(context)
+        for index, (label, action) in enumerate(_plan_undo(context)):
+            node.controller.begin_step(index, label)
+            node.controller.end_step(action())
 
 
 def _plan_undo(context: StepContext) -> list[tuple[str, Callable[[], bool]]]:
@@ -74,8 +65,8 @@ def _plan_undo(context: StepContext) -> list[tuple[str, Callable[[], bool]]]:
         )
     )
     steps = [_plan_entry_undo(context, entry) for entry in services]
-    patterns = [store.pattern for store in STORES if store.fate in (Fate.COPY, Fate.LOG)]
-    steps.append(("the source, variables and logs of apps", lambda: delete_stores(context, {"patterns": patterns})))
+    deletion = DeleteStores(tuple(store.pattern for store in STORES if store.fate in (Fate.COPY, Fate.LOG)))
+    steps.append(("the source, variables and logs of apps", lambda: deletion.apply(context)))
     for kind, group in groupby(other_entries, lambda entry: str(entry["kind"])):
         if kind == "package":
             steps.append(_plan_package_removal(context, list(group)))

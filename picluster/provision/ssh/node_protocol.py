@@ -61,18 +61,14 @@ class NodeProgram:
         return self._command.is_running
 
     def send_request(self, request: Mapping[str, object], blobs: Sequence[Blob]) -> None:
-        """Send a request to the program, and for `apply` also its blobs. If the program ends meanwhile, that shows when the
-        answers are read."""
+        """Send a request to the program, and then its blobs. If the program ends meanwhile, that shows when the answers are
+        read."""
         with PAYLOAD_LOCK:
             line = self._encoder.encode(request)
         self._command.write(line)
-        if request.get("do") != "apply":
-            return
         for blob in blobs:
-            self._command.write(_encode_json_line({"blob": blob.digest, "size": blob.size}))
             for piece in blob.pieces():
                 self._command.write(piece)
-        self._command.write(_encode_json_line({"end": True}))
 
     def read_answers(self) -> Iterator[dict[str, Any]]:
         """Yield the program's answers to the current request, up to and without `end`. Raises AccessError if the program
@@ -99,10 +95,6 @@ class NodeProgram:
             self._unread_lines += self._splitter.feed(output)
             while self._unread_lines:
                 yield self._unread_lines.pop(0)
-
-
-def _encode_json_line(message: Mapping[str, object]) -> bytes:
-    return json.dumps(message, ensure_ascii=False).encode() + b"\n"
 
 
 def _parse_json_line(line: bytes) -> dict[str, Any]:

@@ -153,7 +153,7 @@ class SshShell:
 
     def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Generator[dict[str, Any], None, None]:
         """Send a request to the node program and yield its answers as they arrive, without `end`. The first request starts
-        the program as root, and it stays open. `apply` also sends the blobs.
+        the program as root, and it stays open. The blobs follow the request.
 
         Raises AccessError if the connection, sudo or the program ends before.
         """

@@ -8,7 +8,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.node_stores import BUILD_CACHE
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
-from picluster.provision.steps import DeleteStores
+from picluster.provision.remote.steps.stores import DeleteStores
 from picluster.services.builds.protocol import name_context
 
 

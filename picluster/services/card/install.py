@@ -8,10 +8,11 @@ from picluster.agent.install.companion import PART, UNITS
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import IMAGES
 from picluster.core.texts.amounts import join_with_and
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
+from picluster.provision.remote.card.repair import DiscardDamage
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect, Service
 from picluster.services.card.places import LIBRARIES, UNIT
@@ -43,15 +44,15 @@ class DamagedCard:
             services = tuple(path.rpartition("/")[2] for path in paths if path.startswith(f"{IMAGES}/"))
             reason = f"has missing or corrupt files: {join_with_and(paths[:3])}{' and more' * (len(paths) > 3)}"
             meaning = "the card may be failing; see picluster docs card-problems"
-            yield Change(self.part, "card", reason, (steps.DiscardDamage(services),), meaning=meaning)
+            yield Change(self.part, "card", reason, (DiscardDamage(services),), meaning=meaning)
         elif facts.python_change:
-            yield Change(self.part, "card", f"needs a new check because {facts.python_change}", (steps.DiscardDamage(()),))
+            yield Change(self.part, "card", f"needs a new check because {facts.python_change}", (DiscardDamage(()),))
 
 
 def list_verification(context: NodeContext, damage: DamagedCard) -> Iterator[Effect]:
     """Yield the new look at a card that was repaired, after which the node can be a successor again."""
     if context.inventory.services:
-        restart = steps.ChangeUnit(VERIFIER, state="restarted")
+        restart = ChangeUnit(VERIFIER, state="restarted")
         yield Effect(damage.part, "card", "is verified again", "verification", (damage,), (restart,))
 
 

@@ -27,7 +27,7 @@ from picluster.provision.commands.ssh_session import identify_controller, lock_c
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.node_client import LabelledStep, apply_steps, ask_facts
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.steps import Stamp
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import CONSENT, Version, stamp_name
 from picluster.services.commands.saved_app_marks import mark_apps, remove_origins
 from picluster.services.commands.service_options import ServiceArgument
@@ -64,7 +64,7 @@ def run(options: AcceptOptions) -> int:
         )
         # A consent counts only for data that is older than the version's number, and so not after a later update.
         stamps = make_version_stamps(replace(version, number=max(int(time.time()), version.number)))
-        consents = (Stamp(CONSENT.format(volume.name), version.digest) for volume in group.volumes)
+        consents = (WriteStamp(CONSENT.format(volume.name), version.digest) for volume in group.volumes)
         steps = [LabelledStep(step, "the consent") for step in (*stamps, *consents)]
         apply_steps(shell, node.name, steps, (), identify_controller(), lambda _progress: None)
 

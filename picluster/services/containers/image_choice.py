@@ -30,7 +30,8 @@ from picluster.inventory.images.builds import is_built_image
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage, list_planned_services
 from picluster.provision.plan import Plan
-from picluster.provision.steps import LoadImage, StoredBlob
+from picluster.provision.remote.steps.images import LoadImage
+from picluster.provision.steps import StoredBlob
 from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
 from picluster.services.builds.pins import read_origin, read_wanted_bases, record_origin
 from picluster.services.containers.image import (

@@ -14,10 +14,11 @@ from picluster.core.model.containers import IMAGES, WORDS_FILE, Container, conta
 from picluster.core.model.services import STOP_S, RunMode, Service
 from picluster.core.private_values import LAYER, NO_EVENTS, hide_keys
 from picluster.core.unit_steps import format_runtime_command
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import MakeDirectory
+from picluster.provision.remote.steps.images import LoadImage, RemoveImages
 from picluster.provision.resources import HEADING
 from picluster.provision.restarts import Effect
 from picluster.runtime.unit_settings import DatabaseLog, Seed, UnitSettings, format_settings_lines, replace_in_settings
@@ -97,7 +98,7 @@ class ContainerImage:
         size_mb = sum(part.size for part in image.parts if part.digest not in facts.blobs) // 1_000_000
         state = "missing" if file is None else "another version"
         reason = f"{'damaged' if is_damaged else state}, {f'{size_mb} MB' if image.parts else 'not built yet'}"
-        step = steps.LoadImage(self.service, image.reference, image.number, image.manifest, image.parts)
+        step = LoadImage(self.service, image.reference, image.number, image.manifest, image.parts)
         yield Change(self.part, image.reference, reason, (step,))
 
 
@@ -107,7 +108,7 @@ def plan_old_image_removal(part: str, images: Sequence[ContainerImage], facts: F
     Nothing is yielded at the first installation. `part` is the part of the plan to which the effect belongs.
     """
     if (images and "images" in facts.stamps) or any(image_marker_path(image.service) in facts.files for image in images):
-        yield Effect(part, "old images", "are no longer needed", "images", tuple(images), (steps.RemoveImages(),))
+        yield Effect(part, "old images", "are no longer needed", "images", tuple(images), (RemoveImages(),))
 
 
 @frozen_dataclass
@@ -124,7 +125,7 @@ class DataDirectory:
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         if self.path not in facts.files:
-            yield Change(self.part, self.path, "missing", (steps.MakeDirectory(self.path, as_it_is=True),))
+            yield Change(self.part, self.path, "missing", (MakeDirectory(self.path, as_it_is=True),))
 
 
 def list_container_packages(container: Container) -> tuple[str, ...]:

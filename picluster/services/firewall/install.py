@@ -12,10 +12,10 @@ from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.network_settings import PART
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.system import Run
 from picluster.provision.resources import AbsentFile, Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect, RetiredUnit, Service
 from picluster.provision.software.standalone import build_standalone_program
-from picluster.provision.steps import Run
 from picluster.runtime.rules.rule_file import RULES
 from picluster.services.links.install import LinkFile
 

@@ -19,9 +19,12 @@ from picluster.core.model.backup import REFILLING_MARKER, RESTORING_MARKER, form
 from picluster.core.model.containers import Volume, service_of_unit
 from picluster.core.model.service_notes import format_start_check
 from picluster.core.unit_steps import UnitStep, format_runtime_command, format_step
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, UnitFact
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.images import RemoveImages
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.resources import HEADING, Dependency, TextFile
 from picluster.provision.restarts import ENABLED_STATES, MISSING_UNIT, RUNNING, Service, hash_dependencies, is_due
 from picluster.provision.steps import Step
@@ -115,7 +118,7 @@ def format_updates_drop_in(service: model.Service, *, has_folders: bool = False)
     return f"{HEADING}[Service]\nExecCondition=+{format_step(UnitStep.PREPARE_UPDATE)} %n\n"
 
 
-class Listing(steps.Stamp):
+class Listing(WriteStamp):
     """The step that writes the node's list of the units and files that were added for services."""
 
     entries: frozenset[str]
@@ -170,7 +173,7 @@ class DropIn(ServiceFile):
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the change that writes the drop-in and has systemd read it. A unit that ran without it is stopped."""
         is_stray = self.path not in facts.files and _is_running(self.unit, facts)
-        reload_steps = (steps.RefreshUnit(self.unit, "stopped"),) if is_stray else _plan_reload(self.unit, facts)
+        reload_steps = (RefreshUnit(self.unit, "stopped"),) if is_stray else _plan_reload(self.unit, facts)
         meaning = (
             f"{self.unit} is running: it will be stopped, then started on the node that holds its address"
             if is_stray
@@ -228,8 +231,8 @@ class EverywhereUnit(Service):
         digests = {name: hash_dependencies(dependencies) for name, dependencies in self.dependencies.items()}
         is_enabled = facts.units.get(self.name, MISSING_UNIT).enabled in ENABLED_STATES
         if not is_enabled or any(is_due(facts, name, digest) for name, digest in digests.items()):
-            unit_step = steps.RefreshUnit(self.name) if is_enabled else steps.ChangeUnit(self.name, enabled=True)
-            change_steps = (unit_step, *(steps.Stamp(name, digest) for name, digest in digests.items()))
+            unit_step = RefreshUnit(self.name) if is_enabled else ChangeUnit(self.name, enabled=True)
+            change_steps = (unit_step, *(WriteStamp(name, digest) for name, digest in digests.items()))
             change = Change(
                 self.part, self.name.removesuffix(".service"), "has changed, but was stopped manually", change_steps
             )
@@ -276,7 +279,7 @@ class OnceUnit(Service):
         state = ""
         if not self.is_new:
             state = "restarted" if self.name in outdated_stamps else "reloaded"
-        change_steps = (steps.RefreshUnit(self.name, state), *(steps.Stamp(name, digest) for name, digest in stamps.items()))
+        change_steps = (RefreshUnit(self.name, state), *(WriteStamp(name, digest) for name, digest in stamps.items()))
         meaning = self.restart_meaning if state == "restarted" and _is_running(self.name, facts) else ""
         change = Change(
             self.part, self.name.removesuffix(".service"), self._describe_change(facts), change_steps, meaning=meaning
@@ -313,10 +316,10 @@ class Leftovers:
             entries -= {entry}
             kind, _, name = entry.partition(" ")
             if kind == "unit":
-                images = (steps.RemoveImages(service_of_unit(name)),) if service_of_unit(name) else ()
-                change_steps: tuple[Step, ...] = (steps.ChangeUnit(name, enabled=False, state="stopped"), *images)
+                images = (RemoveImages(service_of_unit(name)),) if service_of_unit(name) else ()
+                change_steps: tuple[Step, ...] = (ChangeUnit(name, enabled=False, state="stopped"), *images)
             else:
-                change_steps = (steps.Restore(name),)
+                change_steps = (Restore(name),)
             yield Change(self.part, name, REMOVAL_REASON, (*change_steps, Listing(entries)))
 
 
@@ -335,7 +338,7 @@ def _plan_reload(unit: str, facts: Facts) -> tuple[Step, ...]:
     """Return the step that has systemd read a unit's new drop-in at once. A container without a unit file needs none: no
     package can start it, and systemd will read the drop-in together with that file."""
     is_installed = f"/etc/systemd/system/{unit}" in facts.files or _is_running(unit, facts)
-    return () if service_of_unit(unit) and not is_installed else (steps.ChangeUnit(unit),)
+    return () if service_of_unit(unit) and not is_installed else (ChangeUnit(unit),)
 
 
 def _is_running(unit: str, facts: Facts) -> bool:

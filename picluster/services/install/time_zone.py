@@ -8,10 +8,11 @@ from dataclasses import replace
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container
 from picluster.core.model.services import RunMode, Service
-from picluster.provision import steps, system_settings
+from picluster.provision import system_settings
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import RESTART_NOTICE, Change
+from picluster.provision.remote.steps.units import RefreshUnit
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import TimeZone
 from picluster.services.install.node_services import PART
@@ -38,7 +39,7 @@ def list_time_zone_restarts(context: NodeContext, service: Service) -> Iterator[
     if context.is_unit_active(service.unit):
         restart = replace(
             restart,
-            steps=(steps.RefreshUnit(service.unit, "restarted"),),
+            steps=(RefreshUnit(service.unit, "restarted"),),
             meaning=RESTART_NOTICE.format(service.name),
             rolls=service.unit if service.run is RunMode.EVERYWHERE else "",
         )

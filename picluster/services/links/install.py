@@ -11,10 +11,10 @@ from dataclasses import replace
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.system import Run
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect
 from picluster.runtime.places import GATEWAY, LINKS
@@ -59,7 +59,7 @@ def list_link_resources(context: NodeContext, services: Sequence[Service]) -> It
     links = LinkFile(PART, LINKS, text.encode(), is_needed=bool(text))
     yield LinkFile(PART, SCRIPT, context.material.units[SCRIPT_NAME].encode(), 0o755, is_needed=bool(text))
     yield links
-    yield Effect(PART, "links between apps", "have changed", "links", (links,), (steps.Run(SCRIPT, "update"),))
+    yield Effect(PART, "links between apps", "have changed", "links", (links,), (Run(SCRIPT, "update"),))
 
 
 def list_link_modules(inventory: Inventory, services: Sequence[Service]) -> tuple[str, ...]:

@@ -11,8 +11,8 @@ from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.network_settings import PART
 from picluster.provision.node_context import NodeContext, file_text_of
 from picluster.provision.plan import Change, Plan
+from picluster.provision.remote.steps.system import Run
 from picluster.provision.resources import Resource
-from picluster.provision.steps import Run
 from picluster.services.old_addresses.ports import find_given_up_address
 from picluster.services.old_addresses.record import PROGRAM, RECORD, parse_record
 

@@ -154,7 +154,7 @@ class ImageRegistry:
     def blob(self, layer: Layer) -> StoredBlob:
         """Return a handle to the layer's local file. The layer has to be fetched before it is read."""
         path = self._locate_blob(layer.digest)
-        return StoredBlob(name=layer.digest[:12], sha256=layer.digest, length=layer.size, read=lambda: _read_chunks(path))
+        return StoredBlob(name=layer.digest[:12], digest=layer.digest, size=layer.size, read=lambda: _read_chunks(path))
 
     def has(self, digest: str) -> bool:
         """Tell whether the layer with this digest is on this machine, and if so mark it as used today."""

@@ -18,7 +18,9 @@ from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import Facts
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, ChangeTarget, NodePlan, TargetKind
-from picluster.provision.steps import LoadImage, RemoveImages, Step, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import LoadImage, RemoveImages
+from picluster.provision.steps import Step
 from picluster.provision.versions import OFFERED_SUFFIX
 from picluster.services.install.service_resources import Listing, file_entry, get_installed_entries, unit_entry
 from picluster.services.updates.requests import SetContainers

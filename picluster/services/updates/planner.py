@@ -19,8 +19,9 @@ from picluster.inventory.stored import StoredInventory, read_installed
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import file_text_of
 from picluster.provision.plan import RESTART_NOTICE, Change, ChangeTarget, NodePlan, TargetKind
+from picluster.provision.remote.steps.images import LoadImage
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.restarts import RUNNING
-from picluster.provision.steps import ChangeUnit, LoadImage
 from picluster.provision.versions import VersionChange
 from picluster.services.containers.install import unit_path
 from picluster.services.containers.private_values import make_hider, replace_in_container, values_path

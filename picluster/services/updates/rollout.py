@@ -26,7 +26,7 @@ from picluster.provision.nodes.pool import NodePool, Task, Value
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
-from picluster.provision.steps import Stamp
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.updates.record import (
     Conclusion,
@@ -247,7 +247,7 @@ class Rollout:
 
     def _upload_offer(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
         """An offer may contain secrets, so it travels as a step, and not in a command line."""
-        step = Stamp(offer_stamp_name(offer.name), offer.serialize())
+        step = WriteStamp(offer_stamp_name(offer.name), offer.serialize())
         self.apply(node, shell, [Change("services", f"the new version of {offer.name}", "", (step,))])
 
     def _find_other_active_nodes(self, group: ServiceGroup, nodes: Sequence[str]) -> list[str]:

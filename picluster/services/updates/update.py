@@ -12,7 +12,12 @@ from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
-from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import LoadImage
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
+from picluster.provision.steps import Step
 from picluster.provision.versions import AppVersion, Version
 from picluster.services.containers.image_tags import get_image_version
 from picluster.services.containers.install import find_installed_image_id, image_marker_path
@@ -312,7 +317,7 @@ def _make_items(steps: Iterable[Step]) -> Iterator[Item]:
                 yield FileItem(step.path, step.content, step.mode, step.owner)
             case Restore():
                 yield FileItem(step.path, None)
-            case Stamp() if step.name not in SHARED_STAMPS:
+            case WriteStamp() if step.name not in SHARED_STAMPS:
                 yield StampItem(step.name, step.value)
 
 

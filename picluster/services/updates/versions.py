@@ -19,8 +19,8 @@ from picluster.inventory.stored import read_installed
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext, NodeImage
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.resources import TextFile
-from picluster.provision.steps import Stamp
 from picluster.provision.versions import (
     EARLIER_IMAGES,
     AppVersion,
@@ -118,7 +118,7 @@ class GroupVersion:
         """Yield the change that adds the ports to the stamps of a version that stays the same."""
         ports = self._list_ports(recorded)
         outdated = {name: replace(stamp, ports=ports) for name, stamp in stamps.items() if stamp.ports != ports}
-        if steps := tuple(Stamp(stamp_name(name), stamp.to_stamp_text()) for name, stamp in outdated.items()):
+        if steps := tuple(WriteStamp(stamp_name(name), stamp.to_stamp_text()) for name, stamp in outdated.items()):
             yield Change(self.part, f"ports of {self.group.app_name}", "are not recorded", steps)
 
     def _list_ports(self, recorded: Version) -> tuple[VersionPorts, ...]:
@@ -261,9 +261,9 @@ def has_settings_of(service: Service, version: Version) -> bool:
     return all(part.digest in digests for part in version.parts_of(service.name) if part.kind is PartKind.SETTINGS)
 
 
-def make_version_stamps(version: Version) -> tuple[Stamp, ...]:
+def make_version_stamps(version: Version) -> tuple[WriteStamp, ...]:
     """Return the steps that record this version on a node, one stamp for each of its services."""
-    return tuple(Stamp(stamp_name(name), version.to_stamp_text()) for name in version.services)
+    return tuple(WriteStamp(stamp_name(name), version.to_stamp_text()) for name in version.services)
 
 
 def _collect_layout(services: Sequence[Service]) -> object:

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
-from picluster.provision import steps
 from picluster.provision.facts import DiskFact, Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.disks import FormatDisk
 
 NodeDisk = tuple[str, str]
 """The name of a node, and the serial number of one of its disks."""
@@ -37,7 +37,7 @@ class VolumeDisk:
             if not disk.ready:
                 reason = f"will be formatted: {disk.about}, with {disk.content or 'nothing on it'}"
                 meaning = f"everything on it will be erased: {disk.content}" if disk.content else ""
-                step = steps.FormatDisk(disk.serial, disk.content)
+                step = FormatDisk(disk.serial, disk.content)
                 yield Change(self.part, f"disk {disk.serial}", reason, (step,), meaning=meaning)
 
 

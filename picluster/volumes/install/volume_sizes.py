@@ -10,9 +10,9 @@ from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.volume_notes import NOTES_DIR, size_note_name
 from picluster.core.model.volume_space import LEAST_GROWN_MB
-from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.system import Run
 
 
 @frozen_dataclass
@@ -36,9 +36,7 @@ class VolumeSize:
             volume, present_mb
         ):
             reason = f"grows from {format_size(present_mb * MEGABYTE)} to {format_size(volume.size_mb * MEGABYTE)}"
-            yield Change(
-                self.part, f"volume {volume.name}", reason, (steps.Run(*VOLUME_CLIENT.split(), "grow", volume.name),)
-            )
+            yield Change(self.part, f"volume {volume.name}", reason, (Run(*VOLUME_CLIENT.split(), "grow", volume.name),))
 
 
 def explain_resize_refusal(volume: Volume, present_mb: int) -> str:

@@ -7,7 +7,7 @@ from picluster.controller.plan.preflight import TIMES_UNPACKED, describe_lack_of
 from picluster.inventory import load
 from picluster.inventory.files import read_inventory
 from picluster.provision.plan import Change
-from picluster.provision.steps import LoadImage
+from picluster.provision.remote.steps.images import LoadImage
 from tests.apps.compose.test_apps import APP, Desk
 from tests.provision.example_nodes import BOOKWORM, INVENTORY
 

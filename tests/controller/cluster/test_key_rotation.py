@@ -65,7 +65,7 @@ def test_all_three_steps_reach_everybody_before_the_next() -> None:
         "no node accepts the old key any more",
     ]
     assert all(one.files[KEY_FILE] == prompts.key for one in prompts.agents.machines.values())
-    assert all("unit restarted" not in one.done for one in prompts.agents.machines.values())
+    assert all("ChangeUnit restarted" not in one.done for one in prompts.agents.machines.values())
 
 
 def test_where_one_is_not_reached_nothing_is_begun() -> None:
@@ -77,7 +77,7 @@ def test_where_one_is_not_reached_nothing_is_begun() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cut_before", ["stamp", "write", "unit"])
+@pytest.mark.parametrize("cut_before", ["WriteStamp", "Write", "ChangeUnit"])
 @pytest.mark.parametrize("at", ["add", "swap", "drop"])
 def test_a_change_that_was_cut_goes_on_where_it_was(at: str, cut_before: str) -> None:
     prompts = Prompts()

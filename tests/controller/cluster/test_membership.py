@@ -105,7 +105,7 @@ def test_agents_read_their_files_and_are_not_restarted() -> None:
     members.finish_interrupted_step()
     members.add_node("pi4", {})
     done = prompts.agents.machines["pi1"].done
-    assert done == ["stamp", "write", "unit reloaded", "stamp"]
+    assert done == ["WriteStamp", "Write", "ChangeUnit reloaded", "WriteStamp"]
 
 
 def test_software_that_cannot_read_the_inventory_does_not_get_it() -> None:
@@ -273,7 +273,7 @@ def test_an_agent_is_silenced_for_good() -> None:
 # ── cut, and run again ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.parametrize("cut_before", ["stamp", "write", "unit"])
+@pytest.mark.parametrize("cut_before", ["WriteStamp", "Write", "ChangeUnit"])
 def test_what_a_cut_left_undone_is_completed_first(cut_before: str) -> None:
     prompts = Prompts(FIVE)
     members = prompts.run()
@@ -295,7 +295,7 @@ def test_no_further_step_is_taken_before_that() -> None:
     members = prompts.run()
     members.finish_interrupted_step()
     for name in ("pi2", "pi3", "pi4"):
-        prompts.agents.machines[name].cut_before = "write"
+        prompts.agents.machines[name].cut_before = "Write"
     with pytest.raises(ProvisionError):
         members.revoke_vote("pi5")
     for name in ("pi2", "pi3", "pi4"):
@@ -331,7 +331,7 @@ def test_a_node_that_missed_two_steps_is_restarted_with_the_newest_file() -> Non
     assert members.missed == {"pi1": "no answer on port 22"}
     asleep.reached = True
     prompts.run().finish_interrupted_step()
-    assert (asleep.epoch, asleep.done[-2:]) == (3, ["unit restarted", "stamp"])
+    assert (asleep.epoch, asleep.done[-2:]) == (3, ["ChangeUnit restarted", "WriteStamp"])
 
 
 def test_an_agent_that_is_ahead_is_never_brought_an_older_file() -> None:
@@ -387,7 +387,7 @@ def test_a_replicator_is_restarted_with_the_new_voters_before_its_agent_reports_
             return {**facts, "units": {**facts["units"], REPLICATOR: facts["units"][UNIT]}}
 
         def apply_steps(self, step):
-            if step.get("name") == REPLICATOR:
+            if getattr(step, "name", "") == REPLICATOR:
                 restarts.append((self.epoch, load(self.files[TEXT].decode(), TEXT).configuration.voters))
             else:
                 super().apply_steps(step)

@@ -16,9 +16,12 @@ from picluster.failover.wire import Keyring
 from picluster.inventory.files import read_for_nodes
 from picluster.notifications.commands.stored_settings import save_notify_settings
 from picluster.notifications.settings import Kind, Receiver, Settings
-from picluster.provision import steps
 from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Plan
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.provision.versions import OFFERED_SUFFIX
@@ -161,18 +164,18 @@ class ModelRollout:
                 self._put_item(node, item)
             for service in (service for service in group.services if service.unit in node.running):
                 if not offer.reloads or service.name in offer.changed:
-                    node.do(steps.ChangeUnit(service.unit, state="reloaded" if offer.reloads else "restarted"))
+                    node.do(ChangeUnit(service.unit, state="reloaded" if offer.reloads else "restarted"))
             outcome.updated.append(name)
 
     @staticmethod
     def _put_item(node, item):
         match item:
             case FileItem(path, None):
-                node.do(steps.Restore(path))
+                node.do(Restore(path))
             case FileItem(path, content, mode, owner):
-                node.do(steps.Write(path, content, mode, owner))
+                node.do(Write(path, content, mode, owner))
             case StampItem(name, value):
-                node.do(steps.Stamp(name, value))
+                node.do(WriteStamp(name, value))
             case ImageItem(service):
                 node.link_image(service, node.links[image_link_path(service + OFFERED_SUFFIX)].rpartition("/")[2])
                 node.link_image(service + OFFERED_SUFFIX, None)

@@ -15,10 +15,18 @@ from picluster.core.model.containers import service_of_unit
 from picluster.core.model.services import RunMode
 from picluster.core.node_stores import OWNER
 from picluster.inventory.stored import load_installed
-from picluster.provision import steps
 from picluster.provision.facts import AgentFact, DiskFact, FileFact, UnitFact
 from picluster.provision.node_context import COMMAND_LINE
 from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.disks import FormatDisk
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
+from picluster.provision.remote.steps.images import LoadImage, RemoveImages
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.stores import DeleteStores
+from picluster.provision.remote.steps.system import Run, SetHostName, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.services.containers.install import image_link_path, image_marker_path
 from tests.provision.example_nodes import NOW_S, a_file, apply_steps
 
@@ -183,51 +191,51 @@ class ModelNode:
 
     def do(self, step):
         match step:
-            case steps.Write(path, content, mode, owner):
+            case Write(path, content, mode, owner):
                 self._put(path, FileFact(hashlib.sha256(content).hexdigest(), mode, owner, content))
                 if "locale" in path or "cloud" in path:
                     self._do_to_base(step)
-            case steps.MakeDirectory(path, mode, owner):
+            case MakeDirectory(path, mode, owner):
                 self._put(path, FileFact("", mode, owner))
-            case steps.Remove(path):
+            case Remove(path):
                 self._put(path, None)
-            case steps.Restore(path):
+            case Restore(path):
                 self._put(path, self.originals.get(path, self.files.get(path)))
-            case steps.MakeLink(path, target):
+            case MakeLink(path, target):
                 self.links[path] = target
                 self._do_to_base(step)
-            case steps.MakeEnvironment():
+            case MakeEnvironment():
                 self.files |= {f"/opt/picluster/bin/{name}": a_file("#!", 0o755) for name in ("picluster", "python3")}
-            case steps.Stamp():
+            case WriteStamp():
                 self.stamps[step.name] = step.value
             case _:
                 self._do_by_program(step)
 
     def _do_by_program(self, step):
         match step:
-            case steps.InstallPackages(names):
+            case InstallPackages(names):
                 self._install(names)
-            case steps.ChangeUnit(unit, enabled, state):
+            case ChangeUnit(unit, enabled, state):
                 self._change_unit(unit, enabled, state)
-            case steps.RefreshUnit(unit, state):
+            case RefreshUnit(unit, state):
                 self._require_unit(unit)
                 self._change_unit(unit, None, state if unit in self.running else "")
-            case steps.LoadImage():
+            case LoadImage():
                 self._require_program("podman")
                 self.link_image(step.service, step.number)
-            case steps.RemoveImages(service):
+            case RemoveImages(service):
                 self.link_image(service, None)
-            case steps.DeleteStores(patterns):
+            case DeleteStores(patterns):
                 stores = [OWNER.sub("*", pattern) + end for pattern in patterns for end in ("", "/*")]
                 for known in (self.files, self.links):
                     for path in [path for path in known if any(fnmatch(path, store) for store in stores)]:
                         del known[path]
-            case steps.FormatDisk(serial):
+            case FormatDisk(serial):
                 self._require_program("btrfs-progs")
                 self.formatted.add(serial)
-            case steps.Run():
+            case Run():
                 self._run(*step.words)
-            case steps.SetHostName(name):
+            case SetHostName(name):
                 self.base = replace(self.base, host_name=name)
                 self.files |= {"/etc/hostname": a_file(f"{name}\n"), "/etc/hosts": a_file(f"127.0.1.1 {name}\n")}
             case _:

@@ -24,9 +24,10 @@ from picluster.controller.recovery.commands import node_actions
 from picluster.errors import AccessError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import read_installed
-from picluster.provision import steps
 from picluster.provision.commands.ssh_session import NodeConnector
 from picluster.provision.nodes.pool import Outcome
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run
 from picluster.provision.secrets import open_secrets
 from picluster.provision.software.unit_files import read_unit_files
 from picluster.provision.versions import STAMPS, Version, stamp_name
@@ -101,7 +102,7 @@ class Cluster:
     def _apply(self, _shell, name, labelled, *_):
         for step in (one.step for one in labelled):
             self.nodes[name].do(step)
-            if isinstance(step, steps.Run) and step.words[0] == "rm":
+            if isinstance(step, Run) and step.words[0] == "rm":
                 del self.nodes[name].stamps[step.words[-1].removeprefix(f"{STAMPS}/")]
 
     def run(self, command, folder=None):
@@ -286,7 +287,7 @@ def test_a_removed_pi_has_no_secret_and_its_backups_still_open(tmp_path, has_pas
     password = (tmp_path / "home.secrets/backup/password").read_text() if has_password else "another password\n"
     written = {name: dict(node.files) for name, node in nodes.items()}
     secret_paths = {
-        change.steps[-1].path if isinstance(change.steps[-1], steps.Write) else ""
+        change.steps[-1].path if isinstance(change.steps[-1], Write) else ""
         for plan in edition.survey(make_cards())[0]
         for change in plan.changes
         if change.steps and change.steps[-1].secret

@@ -20,6 +20,7 @@ from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 from tests.controller.edits.house import NAMES, App
 from tests.controller.shells import Heard
+from tests.support.calls import answer_with
 from tests.support.restic_keys import make_repository
 from tests.support.tables import cases
 
@@ -34,7 +35,7 @@ class LocalShell:
         self.environment, self.commands = {**os.environ, "TMPDIR": str(scratch)}, []
 
     def talk(self, _request, _blobs=()):
-        yield {"kind": "done"}
+        return answer_with(None)
 
     def feed(self, command, pieces, emit):
         self.commands.append(command)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 from dataclasses import asdict, replace
-from typing import Any
 
 import pytest
 
@@ -13,14 +12,17 @@ from picluster.agent.system.sensors.calls import FIRMWARE
 from picluster.controller.plan.desired_state import build_fact_question, list_desired_resources
 from picluster.controller.plan.node_planner import build_follow_up_question, build_node_plan
 from picluster.controller.plan.parts import PARTS
+from picluster.core.model.serialization import to_plain
 from picluster.inventory import load
 from picluster.lights.boards import wiring_of
 from picluster.provision.compare import build_facts_query
 from picluster.provision.facts import AgentFact, Facts, InterfaceFact, UnitFact, is_query_covering
 from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.plan_text import describe_plan
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.settings import Packages
-from picluster.provision.steps import encode_step
 from tests.provision.example_nodes import (
     BOOKWORM,
     CABLE,
@@ -48,8 +50,7 @@ KINDS = pytest.mark.parametrize(("name", "fresh"), FRESH.values(), ids=FRESH.key
 
 def written(found: NodePlan) -> dict[str, str]:
     """What the files are to say, by path."""
-    requests = [encode_step(step) for step in found.steps if step.do == "write"]
-    return {str(request["path"]): base64.b64decode(str(request["content"])).decode() for request in requests}
+    return {step.path: step.content.decode() for step in found.steps if isinstance(step, Write)}
 
 
 def what(found: NodePlan) -> list[str]:
@@ -58,8 +59,7 @@ def what(found: NodePlan) -> list[str]:
 
 def words(found: NodePlan) -> list[str]:
     """The commands that are run."""
-    requests: list[dict[str, Any]] = [encode_step(step) for step in found.steps if step.do == "run"]
-    return [" ".join(request["words"]) for request in requests]
+    return [" ".join(step.words) for step in found.steps if isinstance(step, Run)]
 
 
 def done(name: str, fresh: Facts) -> Facts:
@@ -119,10 +119,8 @@ def test_every_change_has_a_part_a_reason_and_something_to_do(name: str, fresh: 
 @KINDS
 def test_the_key_is_in_its_file_and_nowhere_else(name: str, fresh: Facts) -> None:
     found = plan(name, fresh)
-    holders = [step for step in found.steps if base64.b64encode(KEY).decode() in json.dumps(encode_step(step))]
-    assert [(encode_step(step)["path"], encode_step(step)["mode"], step.secret) for step in holders] == [
-        ("/etc/picluster/cluster.key", 0o600, True)
-    ]
+    holders = [step for step in found.steps if base64.b64encode(KEY).decode() in json.dumps(to_plain(step))]
+    assert [(step.path, step.mode, step.secret) for step in holders] == [("/etc/picluster/cluster.key", 0o600, True)]
     half = apply_steps(fresh, found.steps)
     changed = plan(name, half, material=replace(MATERIAL, cluster_key=KEY * 2))
     assert [one for one in what(changed) if one.startswith("/etc/")] == ["/etc/picluster/cluster.key"]
@@ -139,7 +137,7 @@ def test_the_key_is_in_its_file_and_nowhere_else(name: str, fresh: Facts) -> Non
 def test_nobody_is_locked_out_on_the_way(name: str, fresh: Facts) -> None:
     """The key comes before anything that could keep it from being used, and sshd checks its files before it reads them."""
     order = [
-        encode_step(step).get("path") or encode_step(step).get("words") or encode_step(step).get("name")
+        to_plain(step).get("path") or to_plain(step).get("words") or to_plain(step).get("name")
         for step in plan(name, fresh).steps
     ]
     (key,) = [index for index, one in enumerate(order) if str(one).endswith("/.ssh/authorized_keys")]
@@ -152,7 +150,7 @@ def test_nobody_is_locked_out_on_the_way(name: str, fresh: Facts) -> None:
 
 def test_a_clock_that_is_off_by_years_is_set_before_anything_else() -> None:
     found = plan("pi1", BOOKWORM)
-    assert encode_step(found.steps[0]) == {"do": "run", "words": ["date", "-u", "-s", "@1795000000"]}
+    assert found.steps[0] == Run("date", "-u", "-s", "@1795000000")
     assert found.changes[0].reason == "is 231 days behind"
     assert "clock" not in what(plan("pi1", TRIXIE))
 
@@ -254,7 +252,7 @@ def test_a_card_of_ours_announces_a_fresh_pi_until_its_agent_does() -> None:
     found = plan("pi1", replace(TRIXIE, files={**TRIXIE.files, path: a_file("<service-group/>")}))
     order = what(found)
     assert order.index(path) > order.index("picluster")
-    assert [step.do for change in found.changes if change.what == path for step in change.steps] == ["remove"]
+    assert [step.variant for change in found.changes if change.what == path for step in change.steps] == ["Remove"]
     assert path not in what(plan("pi1", TRIXIE))
 
 
@@ -350,8 +348,8 @@ def test_a_home_that_is_elsewhere_takes_a_second_question() -> None:
     assert more is not None
     assert is_query_covering(more, asked)
     found = build_node_plan(CLUSTER, node("pi1"), MATERIAL, facts, now_s=NOW_S, asked=more)
-    (step,) = [step for step in found.steps if str(encode_step(step).get("path")).endswith("authorized_keys")]
-    assert (encode_step(step)["path"], encode_step(step)["owner"]) == ("/srv/pi/.ssh/authorized_keys", "pi:users")
+    (step,) = [step for step in found.steps if str(to_plain(step).get("path")).endswith("authorized_keys")]
+    assert (step.path, step.owner) == ("/srv/pi/.ssh/authorized_keys", "pi:users")
 
 
 def test_a_renamed_node_tells_avahi() -> None:
@@ -398,12 +396,12 @@ def test_an_inventory_that_changed_is_read_and_a_new_version_is_started() -> Non
     found = plan("pi1", after, material=replace(MATERIAL, inventory_text=text))
     assert what(found) == ["/etc/picluster/cluster.toml", "picluster"]
     assert "+epoch = 3 # mine" in found.changes[0].diff
-    assert [encode_step(step)["state"] for step in found.steps if step.do == "unit"] == ["reloaded"]
+    assert [step.state for step in found.steps if isinstance(step, ChangeUnit)] == ["reloaded"]
     upgraded = plan("pi1", after, material=replace(MATERIAL, software="f" * 32))
     assert what(upgraded) == ["software", "picluster", "picluster-companion", "old software"]
-    assert [encode_step(step)["state"] for step in upgraded.steps if step.do == "unit"] == ["restarted", "restarted"]
-    assert encode_step(upgraded.changes[0].steps[-1])["target"] != after.links["/opt/picluster"]
-    assert encode_step(upgraded.changes[-1].steps[0])["path"] == after.links["/opt/picluster"]
+    assert [step.state for step in upgraded.steps if isinstance(step, ChangeUnit)] == ["restarted", "restarted"]
+    assert upgraded.changes[0].steps[-1].target != after.links["/opt/picluster"]
+    assert upgraded.changes[-1].steps[0].path == after.links["/opt/picluster"]
     assert what(plan("pi1", replace(after, python="3.14.1"))) == what(upgraded), "an upgraded system"
 
 
@@ -411,7 +409,7 @@ def test_the_inventory_comes_after_the_software_that_can_read_it() -> None:
     """Wherever an upgrade is cut: an older version may refuse the newer inventory, and would not start with it."""
     text = MATERIAL.inventory_text + b"# of a newer version"
     found = plan("pi1", done("pi1", TRIXIE), material=replace(MATERIAL, software="f" * 32, inventory_text=text))
-    steps = [encode_step(step) for step in found.steps]
+    steps = [to_plain(step) for step in found.steps]
     linked = [index for index, step in enumerate(steps) if step.get("path") == "/opt/picluster"]
     written_at = [index for index, step in enumerate(steps) if step.get("path") == "/etc/picluster/cluster.toml"]
     told_at = [index for index, step in enumerate(steps) if step.get("name") == "picluster.service" and "state" in step]
@@ -460,7 +458,7 @@ def test_an_agent_restarts_for_what_it_cannot_reload(edit: str, state: str) -> N
     edited = {"inventory": load(text, "home.toml"), "material": replace(MATERIAL, inventory_text=text.encode())}
     for name, expected in (("pi1", state), ("pi2", "reloaded")):
         [change] = [change for change in plan(name, done(name, TRIXIE), **edited).changes if change.what == "picluster"]
-        assert encode_step(change.steps[0])["state"] == expected
+        assert change.steps[0].state == expected
 
 
 @pytest.mark.parametrize(("epoch", "state"), [(2, "reloaded"), (1, "restarted")])
@@ -468,7 +466,7 @@ def test_an_agent_that_missed_an_epoch_comes_in_anew(epoch: int, state: str) -> 
     """It would refuse to live on from one configuration to the next but one."""
     found = plan("pi1", replace(done("pi1", TRIXIE), agent=AgentFact("1", "pi1", "home", epoch, "")))
     [change] = [change for change in found.changes if change.what == "picluster"]
-    assert encode_step(change.steps[0])["state"] == state
+    assert change.steps[0].state == state
 
 
 def test_a_service_that_was_stopped_is_started_again() -> None:
@@ -540,7 +538,7 @@ def test_only_a_package_that_nothing_else_needs_may_be_unknown():
 
 
 def test_the_folder_of_the_login_key_is_closed_to_others():
-    requests = [encode_step(step) for step in plan("pi1", TRIXIE).steps]
+    requests = [to_plain(step) for step in plan("pi1", TRIXIE).steps]
     modes = {
         request["path"].rpartition("/")[2]: request["mode"] for request in requests if "/.ssh" in request.get("path", "")
     }

@@ -23,13 +23,15 @@ from picluster.core.model.vitals import CompanionStatus, PartFailure
 from picluster.errors import AccessError, ProvisionError
 from picluster.lights.boards import Wiring
 from picluster.power.reboots import BOOT_ID
-from picluster.provision import steps
 from picluster.provision.compare import build_facts_query, compare_resources
 from picluster.provision.facts import AgentFact, Facts, FactsQuery
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import ProgressKind
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change, NodePlan
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.steps import Blob
 from tests.controller.shells import ChildShell, Heard, Program, Status, inventory_of
@@ -51,7 +53,7 @@ class Fickle:
     question: FactsQuery = FactsQuery()
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:  # noqa: ARG002 (a resource's)
-        yield Change("system", "weather", "is bad", (steps.Run("true"),))
+        yield Change("system", "weather", "is bad", (Run("true"),))
 
 
 @dataclass(frozen=True)
@@ -63,7 +65,7 @@ class AfterBoot:
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         booted_with = facts.stamps.get("boot")
         if booted_with is None:
-            yield Change("system", "memory", "is not counted", (steps.Stamp("boot", facts.boot_id),), reboot=True)
+            yield Change("system", "memory", "is not counted", (WriteStamp("boot", facts.boot_id),), reboot=True)
         elif booted_with == facts.boot_id:
             yield Change("system", "memory", "waits for a reboot", (), reboot=True)
 
@@ -76,8 +78,8 @@ class Restarted:
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         if facts.stamps.get("agent") != "new":
-            restart = steps.ChangeUnit("picluster.service", state="restarted")
-            yield Change("agent", "picluster", "runs with what was there before", (restart, steps.Stamp("agent", "new")))
+            restart = ChangeUnit("picluster.service", state="restarted")
+            yield Change("agent", "picluster", "runs with what was there before", (restart, WriteStamp("agent", "new")))
 
 
 @dataclass(frozen=True)
@@ -87,7 +89,7 @@ class Older:
     question: FactsQuery = FactsQuery()
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:  # noqa: ARG002 (a resource's)
-        yield Change("agent", "software", "0.2.0 → 0.1.0: OLDER", (steps.Write("/opt/old", b""),), downgrade=True)
+        yield Change("agent", "software", "0.2.0 → 0.1.0: OLDER", (Write("/opt/old", b""),), downgrade=True)
 
 
 @dataclass
@@ -428,9 +430,9 @@ def test_two_nodes_that_are_one_machine_are_told_apart() -> None:
 
 
 def test_what_stops_an_agent_and_all_after_it_is_left_to_the_end() -> None:
-    write = Change("system", "motd", "", (steps.Run("true"),))
-    restart = Change("agent", "picluster", "", (steps.ChangeUnit("picluster.service", state="restarted"),))
-    reload = Change("agent", "picluster", "", (steps.ChangeUnit("picluster.service", state="reloaded"),))
+    write = Change("system", "motd", "", (Run("true"),))
+    restart = Change("agent", "picluster", "", (ChangeUnit("picluster.service", state="restarted"),))
+    reload = Change("agent", "picluster", "", (ChangeUnit("picluster.service", state="reloaded"),))
     assert split_off_rolling_changes([write, restart, write]) == ((write,), (restart, write))
     assert split_off_rolling_changes([write, reload]) == ((write, reload), ())
 

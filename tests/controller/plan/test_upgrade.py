@@ -18,11 +18,13 @@ from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.errors import ProvisionError
-from picluster.provision import steps
 from picluster.provision.facts import AgentFact, Facts, FactsQuery
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.progress import ProgressKind
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
 from tests.controller.plan.test_up import NAMES, Small, Stage
 
 pytestmark = pytest.mark.scenario
@@ -38,8 +40,8 @@ class Software:
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         if facts.stamps.get("software") != "new":
-            write = steps.Write("/opt/software", b"new\n")
-            restart = (steps.ChangeUnit(UNIT, state="restarted"), steps.Stamp("software", "new"))
+            write = Write("/opt/software", b"new\n")
+            restart = (ChangeUnit(UNIT, state="restarted"), WriteStamp("software", "new"))
             yield Change("agent", "software", "differs", (write,))
             yield Change("agent", "picluster", "runs with what was there before", restart)
 

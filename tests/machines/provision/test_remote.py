@@ -8,21 +8,12 @@ from picluster.lab.booted.machine import build_nsenter_prefix
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.requests import call
 from picluster.provision.remote.facts import collect_facts
-from picluster.provision.steps import (
-    ChangeUnit,
-    InstallPackages,
-    MakeDirectory,
-    MakeEnvironment,
-    MakeLink,
-    Remove,
-    Run,
-    SetHostName,
-    SetSysctl,
-    Stamp,
-    Step,
-    Write,
-    encode_step,
-)
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
+from picluster.provision.remote.steps.system import Run, SetHostName, SetSysctl, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit
+from picluster.provision.steps import Step
 from tests.machines.support.fresh import FreshStage, fresh
 from tests.machines.support.snapshots import differences, snapshot
 from tests.provision.remote.stage import Session, make_wheel
@@ -62,7 +53,7 @@ STEPS = (
     MakeLink("/opt/ours", "/opt/ours-1"),
     Write("/etc/systemd/system/ours.service", SERVICE),
     ChangeUnit("ours.service", enabled=True, state="started"),
-    Stamp("ours", "1"),
+    WriteStamp("ours", "1"),
 )
 OWN_AFFAIRS = ("/var/log/.*", "/var/cache/.*", "/var/lib/apt/.*", "/var/lib/dpkg/.*", "/var/lib/systemd/.*")
 """Logs, caches, and what apt, dpkg and systemd write down for themselves."""
@@ -91,7 +82,7 @@ def facts(stage: FreshStage, **question: list[str]) -> dict[str, Any]:
 def test_all_steps_then_nothing_to_do_then_a_reset(stage: FreshStage) -> None:
     pi = stage.pi("pi1")
     before, forwarded = snapshot(stage.world, "pi1"), pi.run("sysctl", "-n", FORWARD)
-    idle = [encode_step(STEPS[index]) for index, changed in enumerate(apply(stage, STEPS)) if not changed]
+    idle = [STEPS[index] for index, changed in enumerate(apply(stage, STEPS)) if not changed]
     assert idle == []
     brought = differences(before, snapshot(stage.world, "pi1"), OWN_AFFAIRS)
     assert len(brought) > len(STEPS)
@@ -102,11 +93,11 @@ def test_all_steps_then_nothing_to_do_then_a_reset(stage: FreshStage) -> None:
 
     again = apply(stage, STEPS)
     acts = {index for index, changed in enumerate(again) if changed}
-    assert {STEPS[index].do for index in acts} == {"run", "unit"}, "a command and a reload always act"
+    assert {type(STEPS[index]) for index in acts} == {Run, ChangeUnit}, "a command and a reload always act"
     assert len(acts) == 2
 
     with session(stage) as said:
-        told = said.ask({"do": "undo", "who": "me"})
+        told = said.undo("/")
     assert {answer["kind"] for answer in told} <= {"begin", "output", "done"}, told
     assert differences(before, snapshot(stage.world, "pi1"), OWN_AFFAIRS) == []
     assert pi.run("hostname") == "raspberrypi"
@@ -151,7 +142,7 @@ def test_whoever_has_dpkgs_lock_is_named_and_waited_for(stage: FreshStage) -> No
             holder = facts(stage)["package_lock"]
             assert holder.startswith("unattended-upgr")
             assert holder in waits["text"]
-        told = said.answers()
+        told = said.reports()
     assert told[-1] == {"kind": "done", "step": 0, "changed": True}
 
 
@@ -168,5 +159,5 @@ def test_a_dpkg_that_was_cut_off_in_an_installation_is_repaired(stage: FreshStag
     assert apply(stage, (InstallPackages(["lab-fragile"]),)) == [True]
     assert not facts(stage)["packages_broken"]
     with session(stage) as said:
-        said.ask({"do": "undo"})
+        said.undo("/")
     assert "lab-fragile" not in pi.run("dpkg-query", "--show", "--showformat=${Package} ")

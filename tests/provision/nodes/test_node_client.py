@@ -10,20 +10,28 @@ from pathlib import Path
 import pytest
 
 from picluster.errors import AccessError, ProvisionError
-from picluster.provision import steps
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.node_client import (
     LabelledStep,
     StepCounts,
     apply_steps,
     ask_facts,
+    build_steps_call,
     label_steps,
     undo_provisioning,
 )
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import LoadImage
+from picluster.provision.remote.steps.system import Run, WriteStamp
+from picluster.provision.software.standalone import collect_sources
+from picluster.provision.steps import Blob
+from picluster.services.install.service_resources import Listing
 from tests.controller.shells import Answering, ChildShell
 from tests.provision.remote.stage import OWN, Pretended, everything, make_wheel
+from tests.support.calls import answer_with
 
 
 @pytest.fixture
@@ -39,7 +47,7 @@ def shell(node: Pretended) -> Iterator[ChildShell]:
 
 
 def file(path: str, text: str = "hello\n") -> LabelledStep:
-    return LabelledStep(steps.Write(path, text.encode(), owner=OWN), path)
+    return LabelledStep(Write(path, text.encode(), owner=OWN), path)
 
 
 def test_facts_take_one_question(shell: ChildShell, node: Pretended) -> None:
@@ -52,7 +60,7 @@ def test_facts_take_one_question(shell: ChildShell, node: Pretended) -> None:
 
 def test_steps_are_obeyed_in_order_and_told_as_they_go(shell: ChildShell, node: Pretended) -> None:
     told: list[Progress] = []
-    wanted = [file("/etc/one"), file("/etc/two"), LabelledStep(steps.Run("sh", "-c", "echo three"), "three")]
+    wanted = [file("/etc/one"), file("/etc/two"), LabelledStep(Run("sh", "-c", "echo three"), "three")]
     assert apply_steps(shell, "pi1", wanted, (), "me@here", told.append) == StepCounts(done=3, changed=3)
     assert node.at("/etc/two").read_text() == "hello\n"
     steps_told = [(one.text, one.done, one.of) for one in told if one.kind is ProgressKind.STEP]
@@ -63,7 +71,7 @@ def test_steps_are_obeyed_in_order_and_told_as_they_go(shell: ChildShell, node: 
 
 
 def test_the_step_that_fails_is_named_and_nothing_comes_after_it(shell: ChildShell, node: Pretended) -> None:
-    wanted = [file("/etc/one"), LabelledStep(steps.Run("sh", "-c", "exit 3"), "the second"), file("/etc/three")]
+    wanted = [file("/etc/one"), LabelledStep(Run("sh", "-c", "exit 3"), "the second"), file("/etc/three")]
     with pytest.raises(ProvisionError, match=r"^the second \(step 2 of 3\): "):
         apply_steps(shell, "pi1", wanted, (), "me@here", lambda _progress: None)
     assert node.at("/etc/one").exists()
@@ -91,16 +99,13 @@ def test_what_was_done_is_undone(shell: ChildShell, node: Pretended) -> None:
 
 def test_a_blob_is_sent_once_and_only_where_it_is_missing() -> None:
     wheel, other = make_wheel("wheel", {"wheel.py": ""}), make_wheel("other", {"other.py": ""})
-    wanted = [
-        LabelledStep(steps.MakeEnvironment(f"/opt/{number}", (wheel, other), "program"), "software") for number in (1, 2)
-    ]
-    done = [{"kind": "done", "step": 0, "changed": True}, {"kind": "done", "step": 1, "changed": True}]
-    shell = Answering(done, done)
+    wanted = [LabelledStep(MakeEnvironment(f"/opt/{number}", (wheel, other), "program"), "software") for number in (1, 2)]
+    shell = Answering(answer_with(None), answer_with(None))
     apply_steps(shell, "pi1", wanted, (), "me@here", lambda _progress: None)
     assert shell.blobs == [wheel.name, other.name]
     apply_steps(shell, "pi1", wanted, {wheel.digest}, "me@here", lambda _progress: None)
     assert shell.blobs[2:] == [other.name]
-    assert shell.requests[1]["blobs"] == {other.digest: len(other.data)}
+    assert shell.requests[1]["arguments"]["blobs"] == [{"name": other.name, "digest": other.digest, "size": len(other.data)}]
 
 
 def test_a_wait_is_told_with_its_reason() -> None:
@@ -109,6 +114,7 @@ def test_a_wait_is_told_with_its_reason() -> None:
         {"kind": "begin", "step": 0},
         {"kind": "wait", "step": 0, "text": "unattended-upgrades has the lock"},
         {"kind": "done", "step": 0, "changed": True},
+        *answer_with(None),
     ]
     apply_steps(Answering(answers), "pi1", [file("/etc/one")], (), "me@here", told.append)
     assert [one.text for one in told if one.kind is ProgressKind.WAIT] == ["unattended-upgrades has the lock"]
@@ -117,7 +123,7 @@ def test_a_wait_is_told_with_its_reason() -> None:
 def test_a_program_that_ends_too_early_is_noticed() -> None:
     with pytest.raises(ProvisionError, match="without a result"):
         ask_facts(Answering([]), FactsQuery())
-    with pytest.raises(ProvisionError, match="after step 0 of 1"):
+    with pytest.raises(ProvisionError, match="without a result"):
         apply_steps(Answering([]), "pi1", [file("/etc/one")], (), "me@here", lambda _progress: None)
     with pytest.raises(ProvisionError, match=r"^out of memory$"):
         ask_facts(Answering([{"kind": "failed", "error": "out of memory"}]), FactsQuery())
@@ -130,10 +136,29 @@ def test_a_cut_connection_is_an_access_error(shell: ChildShell) -> None:
 
     with pytest.raises((AccessError, ValueError)):
         apply_steps(
-            shell, "pi1", [LabelledStep(steps.Run("sh", "-c", "echo hello"), "hello"), file("/etc/two")], (), "me@here", cut
+            shell, "pi1", [LabelledStep(Run("sh", "-c", "echo hello"), "hello"), file("/etc/two")], (), "me@here", cut
         )
 
 
 def test_each_step_has_the_name_of_its_change() -> None:
-    changes = [Change("agent", "software", "missing", (steps.Run("true"), steps.Run("true"))), Change("ssh", "sshd", "", ())]
+    changes = [Change("agent", "software", "missing", (Run("true"), Run("true"))), Change("ssh", "sshd", "", ())]
     assert [one.label for one in label_steps(changes)] == ["software", "software"]
+
+
+def test_only_the_modules_of_the_steps_in_use_travel():
+    modules = build_steps_call("me", [Write("/etc/one", b""), Listing(frozenset())], ()).message()["modules"]
+    sources = collect_sources(*modules)
+    assert {Write.__module__, WriteStamp.__module__} <= sources.keys()
+    assert not {Listing.__module__, MakeEnvironment.__module__, LoadImage.__module__} & sources.keys()
+
+
+def test_a_subclass_of_a_step_arrives_as_that_step(shell, node):
+    listing = Listing(frozenset({"a", "b"}))
+    apply_steps(shell, "pi1", [LabelledStep(listing, "list")], (), "me@here", print)
+    assert node.node().state_path(f"stamps/{listing.name}").read_text() == "a\nb"
+
+
+def test_the_content_of_a_step_is_never_shown():
+    shown = repr(build_steps_call("me", [Write("/etc/key", b"hush", secret=True)], [Blob(b"hush")]))
+    assert "/etc/key" in shown
+    assert "hush" not in shown

@@ -20,15 +20,18 @@ from pathlib import Path
 from typing import Any, Self
 
 import picluster
+from picluster.core.model.serialization import from_plain, to_plain
+from picluster.provision.nodes.node_client import build_steps_call
+from picluster.provision.nodes.requests import call
 from picluster.provision.remote import COMMAND, RequestEncoder, payload
-from picluster.provision.remote.apply import STEP_FUNCTIONS
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.protocol import Controller
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.units import reload_systemd_if_needed
+from picluster.provision.remote.undo import undo_manifest
 from picluster.provision.software.standalone import LOADER
-from picluster.provision.steps import Blob, Step, encode_step
+from picluster.provision.steps import Blob, Step
 from tests.support.python import SHEBANG
 
 OWN = f"{os.geteuid()}:{os.getegid()}"
@@ -230,7 +233,7 @@ class Pretended:
     def do(self, *steps: Step) -> list[bool]:
         """As a run of its own; whether each changed anything."""
         work = self.work()
-        changed = [STEP_FUNCTIONS[step.do](work, json.loads(json.dumps(encode_step(step)))) for step in steps]
+        changed = [from_plain(Step, json.loads(json.dumps(to_plain(step)))).apply(work) for step in steps]
         reload_systemd_if_needed(work)
         return changed
 
@@ -318,9 +321,8 @@ class Session:
 
     def send_blobs(self, blobs: Iterable[Blob]) -> None:
         for blob in blobs:
-            self.send({"blob": blob.digest, "size": len(blob.data)})
-            self.outgoing.write(blob.data)
-        self.send({"end": True})
+            self.outgoing.writelines(blob.pieces())
+        self.outgoing.flush()
 
     def answer(self) -> dict[str, Any]:
         """The next one; empty where it has ended."""
@@ -345,11 +347,27 @@ class Session:
 
     def apply(self, root: Path | str, steps: Sequence[Step], who: str = "me@here") -> list[dict[str, Any]]:
         self.begin(root, steps, who)
-        return self.answers()
+        return self.reports()
+
+    def undo(self, root):
+        self.begin_undo(root)
+        return self.reports()
+
+    def reports(self):
+        """The answers to a call that works in steps, without its empty result."""
+        return [answer for answer in self.answers() if answer != {"kind": "result", "value": None}]
 
     def begin(self, root: Path | str, steps: Sequence[Step], who: str = "me@here") -> None:
-        self.send({"do": "apply", "root": str(root), "who": who, "steps": [encode_step(step) for step in steps]})
-        self.send_blobs(blob for step in steps for blob in step.blobs)
+        blobs = [blob for step in steps for blob in step.blobs]
+        self.announce(root, steps, blobs, who)
+        self.send_blobs(blobs)
+
+    def announce(self, root, steps, blobs, who="me@here"):
+        """The content of the blobs has to follow."""
+        self.send({**build_steps_call(who, steps, blobs).message(), "root": str(root)})
+
+    def begin_undo(self, root):
+        self.send({**call(undo_manifest, "me@here").message(), "root": str(root)})
 
     def hang_up(self) -> None:
         if not self.outgoing.closed:

@@ -21,7 +21,8 @@ from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.facts import LONGEST_FILE, collect_facts
 from picluster.provision.remote.node import Node
-from picluster.provision.steps import Stamp, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import WriteStamp
 from tests.patience import PATIENCE_S
 from tests.provision.remote.stage import OWN, Pretended
 
@@ -95,7 +96,7 @@ def test_active_units_are_told_without_loading_any(node: Pretended) -> None:
 
 def test_settings_stamps_blobs_and_groups(node: Pretended) -> None:
     node.put("/proc/sys/net/ipv4/tcp_rmem", "1\t2\t3\n")
-    node.do(Stamp("agent", "7"), Stamp("empty", ""))
+    node.do(WriteStamp("agent", "7"), WriteStamp("empty", ""))
     whole, cut_short = (hashlib.sha256(content).hexdigest() for content in (b"wheel", b"layer"))
     node.put(f"/var/lib/picluster/blobs/{whole}", "wheel")
     node.put(f"/var/lib/picluster/blobs/{cut_short}", "")

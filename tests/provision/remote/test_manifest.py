@@ -10,7 +10,7 @@ import pytest
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Manifest
 from picluster.provision.remote.node import STATE
-from picluster.provision.steps import Write
+from picluster.provision.remote.steps.files import Write
 from tests.provision.remote.stage import OWN, Pretended
 
 MANIFEST = f"{STATE}/manifest.jsonl"

@@ -26,6 +26,7 @@ from picluster.provision.nodes.requests import call
 from picluster.provision.remote import COMMAND, FIRST_MODULES, RequestEncoder, payload
 from picluster.provision.remote.node import do_nothing
 from picluster.provision.software.standalone import collect_sources
+from picluster.provision.steps import Step
 from picluster.services.layers.remote.fresh_layers import LayerPlace, measure_layer, withdraw_fresh_layer
 from tests.controller.shells import Answering
 from tests.provision.remote.stage import Session
@@ -40,10 +41,13 @@ def find_called():
         text = path.read_text(encoding="utf-8")
         if re.search(r"nodes\.requests import (\([^)]*|.*)\bcall\b", text):
             module = importlib.import_module(".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts))
-            for node in ast.walk(ast.parse(text)):
+            names = dict(vars(module))
+            for node in ast.walk(ast.parse(text)):  # breadth first, so an import in a function precedes its calls
                 match node:
+                    case ast.ImportFrom(source) if ".remote" in source:
+                        exec(ast.unparse(node), names)  # noqa: S102
                     case ast.Call(ast.Name("call"), [function, *_]):
-                        yield eval(ast.unparse(function), vars(module))  # noqa: S307
+                        yield eval(ast.unparse(function), names)  # noqa: S307
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +55,15 @@ def called():
     functions = set(find_called())
     assert measure_layer in functions
     return functions
+
+
+def test_every_step_stands_in_a_remote_folder_and_has_a_name_of_its_own():
+    texts = {path: path.read_text(encoding="utf-8") for path in PACKAGE.rglob("*.py")}
+    steps = [
+        (name, path) for path, text in texts.items() for name in re.findall(r"^class (\w+)\(Step\)", text, re.MULTILINE)
+    ]
+    assert len(dict(steps)) == len(steps) > 10
+    assert [name for name, path in steps if "remote" not in path.parts] == []
 
 
 def list_unreadable(kind):
@@ -61,6 +74,8 @@ def list_unreadable(kind):
         return list_unreadable(parts[1]) if parts[0] is str else [kind]
     if origin in COLLECTIONS:
         return [wrong for part in parts for wrong in list_unreadable(part)]
+    if kind is Step:
+        return [wrong for choice in Step.__subclasses__() for wrong in list_unreadable(choice)]
     if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields"):
         return [wrong for part in get_type_hints(kind).values() for wrong in list_unreadable(part)]
     is_simple = kind in (str, int, float, bool, bytes, type(None), Any) or isinstance(kind, enum.EnumType)
@@ -82,7 +97,7 @@ def test_a_called_function_stands_in_a_remote_folder_and_brings_few_modules(call
 
 
 def test_the_oldest_python_reads_it_and_needs_nothing_but_itself(called):
-    sources = collect_sources(*FIRST_MODULES, *(function.__module__ for function in called))
+    sources = collect_sources(*FIRST_MODULES, *(one.__module__ for one in (*called, *Step.__subclasses__())))
     for name, source in sources.items():
         for statement in ast.walk(ast.parse(source, feature_version=(3, 11))):
             if isinstance(statement, ast.ImportFrom):

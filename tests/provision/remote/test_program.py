@@ -16,7 +16,10 @@ from picluster.provision.nodes.requests import call
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.lock import LOCK
 from picluster.provision.remote.node import STATE
-from picluster.provision.steps import Blob, MakeEnvironment, Run, Step, Write, encode_step
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run
+from picluster.provision.steps import Blob, Step
 from tests.patience import PATIENCE_S, until
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 
@@ -82,10 +85,8 @@ def test_blobs_come_with_the_request_and_are_kept(node: Pretended, session: Sess
 
 
 def test_a_blob_that_is_something_else_is_refused(node: Pretended, session: Session) -> None:
-    session.send({"do": "apply", "root": str(node.root), "who": "me", "steps": [encode_step(file("one"))]})
-    session.send({"blob": Blob(b"right").digest, "size": 5})
-    session.outgoing.write(b"wrong")
-    session.send({"end": True})
+    session.announce(node.root, [file("one")], [Blob(b"right")])
+    session.send_blobs([Blob(b"wrong")])
     (told,) = session.answers()
     assert "the wrong digest" in told["error"]
     assert "step" not in told
@@ -93,12 +94,10 @@ def test_a_blob_that_is_something_else_is_refused(node: Pretended, session: Sess
     assert not list(node.at(f"{STATE}/blobs").iterdir())
 
 
-@pytest.mark.parametrize(
-    "line", [b"hello\n", b"[]\n", b'{"do": "dance"}\n', b'{"do": "apply", "root": "/nowhere/at/all"}\n']
-)
+@pytest.mark.parametrize("line", [b"hello\n", b"[]\n", b'{"do": "dance"}\n', b'{"do": "call", "root": "/nowhere/at/all"}\n'])
 def test_what_is_no_request_is_said_to_be_none(session: Session, line: bytes) -> None:
     session.outgoing.write(line)
-    session.send({"end": True})
+    session.outgoing.flush()
     (told,) = session.answers()
     assert told["kind"] == "failed"
     assert session.process.wait(PATIENCE_S) == 1
@@ -113,10 +112,10 @@ def test_the_second_of_two_is_told_who_is_at_it(node: Pretended) -> None:
         (busy,) = second.apply(node.root, [file("one")], who="bob@desk")
         assert (busy["kind"], busy["who"]) == ("busy", "ada@laptop")
         assert busy["since"] > 0
-        assert kinds(third.ask({"do": "check", "root": str(node.root)})) == ["busy"]
+        assert kinds(third.apply(node.root, [], who="cy@home")) == ["busy"]
         (node.home / "go").touch()
-        assert kinds(first.answers()) == ["begin", "output", "done"]
-        assert first.ask({"do": "check", "root": str(node.root)}) == []
+        assert kinds(first.reports()) == ["begin", "output", "done"]
+        assert first.apply(node.root, [], who="cy@home") == []
     assert not node.at("/etc/one").exists()
 
 
@@ -129,7 +128,7 @@ def test_who_comes_again_waits_until_the_earlier_run_has_ended_its_step(node: Pr
         second.begin(node.root, [file("one")], who="ada@laptop")
         assert not node.at("/etc/one").exists()
         (node.home / "go").touch()
-        assert kinds(second.answers())[-1] == "done"
+        assert kinds(second.reports())[-1] == "done"
     assert node.at("/etc/one").exists()
 
 
@@ -157,7 +156,7 @@ def test_when_the_connection_ends_the_step_at_hand_is_finished_and_no_other_begu
         else:
             session.process.send_signal(signal.SIGHUP)
         (node.home / "go").touch()
-        assert kinds(session.answers()) == ["begin", "output", "done"]
+        assert kinds(session.reports()) == ["begin", "output", "done"]
         assert session.process.wait(PATIENCE_S) == 1
     assert not node.at("/etc/one").exists()
 
@@ -177,8 +176,7 @@ def test_nobody_listens_any_more(node: Pretended) -> None:
 def test_a_connection_that_is_cut_within_a_blob_changes_nothing(node: Pretended) -> None:
     before = everything(node.root)
     with Session({"PATH": str(node.programs)}) as session:
-        session.send({"do": "apply", "root": str(node.root), "who": "me", "steps": [encode_step(file("one"))]})
-        session.send({"blob": Blob(b"right").digest, "size": 5})
+        session.announce(node.root, [file("one")], [Blob(b"right")])
         session.outgoing.write(b"rig")
         session.hang_up()
         assert session.answer() == {}
@@ -215,7 +213,7 @@ def test_it_can_be_killed_between_any_two_words_and_the_next_run_finishes(node: 
     ours, theirs = everything(node.root), everything(other.root)
     assert {path for path in ours if not path.endswith(".pyc")} == {path for path in theirs if not path.endswith(".pyc")}
     with Session(places) as session:
-        told = session.ask({"do": "undo", "root": str(node.root), "who": "me"})
+        told = session.undo(node.root)
     assert set(kinds(told)) == {"begin", "done"}
     after = everything(node.root)
     after.pop(LOCK[1:])
@@ -228,11 +226,11 @@ def test_a_reset_that_is_cut_goes_on(node: Pretended) -> None:
     with Session(places) as session:
         session.apply(node.root, [file("one"), file("two"), Write("/etc/hosts", b"ours", owner=OWN)])
     with Session(places) as session:
-        session.send({"do": "undo", "root": str(node.root)})
+        session.begin_undo(node.root)
         session.answer()
         session.process.kill()
     with Session(places) as session:
-        session.ask({"do": "undo", "root": str(node.root)})
+        session.undo(node.root)
     after = everything(node.root)
     after.pop(LOCK[1:])
     assert after == before

@@ -14,7 +14,9 @@ from picluster.core.system.network.namespaces import limit_memory, mount_memory
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.requests import call
 from picluster.provision.remote.facts import collect_facts
-from picluster.provision.steps import Blob, MakeEnvironment, Write
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.steps import Blob
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 from tests.support.isolation import isolated
 from tests.support.namespaces import mount_read_only
@@ -57,7 +59,7 @@ def test_a_full_disk_leaves_the_old_file_whole_and_the_next_run_goes_on() -> Non
     (node.root / "var" / "rubbish").unlink()
     with Session({"PATH": str(node.programs)}) as session:
         assert session.apply(node.root, [step])[-1]["changed"]
-        session.ask({"do": "undo", "root": str(node.root)})
+        session.undo(node.root)
     assert files(node) == before
 
 
@@ -82,8 +84,7 @@ def test_a_blob_that_does_not_fit_is_told_before_any_step() -> None:
     limit_memory(DISK, 1 << 20)
     blob = Blob(os.urandom(2 << 20), "big.whl")
     with Session({"PATH": str(node.programs)}) as session:
-        session.send({"do": "apply", "root": str(node.root), "who": "me", "steps": []})
-        session.send({"blob": blob.digest, "size": len(blob.data)})
+        session.announce(node.root, [], [blob])
         with suppress(BrokenPipeError):  # it says why, and does not listen any more
             session.outgoing.write(blob.data)
             session.outgoing.flush()

@@ -9,25 +9,17 @@ import pytest
 
 from picluster.core.unit_steps import SCRIPT
 from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.lock import LOCK
 from picluster.provision.remote.manifest import Manifest
 from picluster.provision.remote.node import STATE
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.environment import MakeEnvironment
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
+from picluster.provision.remote.steps.system import Run, SetHostName, SetSysctl, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.remote.undo import undo_manifest
-from picluster.provision.steps import (
-    ChangeUnit,
-    InstallPackages,
-    MakeDirectory,
-    MakeEnvironment,
-    MakeLink,
-    RefreshUnit,
-    Remove,
-    Run,
-    SetHostName,
-    SetSysctl,
-    Stamp,
-    Step,
-    Write,
-)
+from picluster.provision.steps import Step
 from tests.provision.remote.stage import OWN, Pretended, everything, make_wheel
 
 pytestmark = pytest.mark.scenario
@@ -54,7 +46,12 @@ class Listener(ControllerChannel):
 
 def reset(node: Pretended, most: int = 1_000) -> list[dict[str, object]]:
     listener = Listener(most)
-    undo_manifest(node.work(), listener)
+    target = node.node()
+    target.controller = listener
+    try:
+        undo_manifest(target, "me")
+    finally:
+        node.at(LOCK).unlink()  # as a reboot does
     return listener.said
 
 
@@ -88,7 +85,7 @@ def all_steps(node: Pretended) -> Sequence[Step]:
         MakeLink("/opt/app", "/opt/app-1"),
         Write("/etc/systemd/system/app.service", b"[Service]\n", owner=OWN),
         ChangeUnit("app.service", enabled=True, state="started"),
-        Stamp("app", "1"),
+        WriteStamp("app", "1"),
     ]
 
 
@@ -215,7 +212,7 @@ def test_after_a_reset_there_is_nothing_to_reset(node: Pretended) -> None:
 
 def test_memory_without_a_manifest_goes(node: Pretended) -> None:
     """It was cut between the manifest and the rest."""
-    node.do(Write("/etc/app.conf", b"ours", owner=OWN), Stamp("a", "b"))
+    node.do(Write("/etc/app.conf", b"ours", owner=OWN), WriteStamp("a", "b"))
     node.at(f"{STATE}/manifest.jsonl").unlink()
     assert [one["kind"] for one in reset(node)] == ["begin", "done"]
     assert not node.at(STATE).exists()

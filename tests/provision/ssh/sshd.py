@@ -81,10 +81,6 @@ def say(**answer):
     said.write(json.dumps(answer).encode() + b"\\n")
     said.flush()
 
-def blobs():
-    while "blob" in (line := json.loads(heard.readline())):
-        yield line["blob"], heard.read(line["size"])
-
 print("some greeting of the login shell")
 print("picluster ready", flush=True)
 sources = json.loads(zlib.decompress(heard.read(int(heard.readline()))))
@@ -99,7 +95,8 @@ for line in heard:
             say(kind="failed", error="disk full")
             say(kind="end")
             sys.exit(0)
-        for digest, data in blobs():
+        for digest, size in request["blobs"].items():
+            data = heard.read(size)
             say(kind="done", digest=digest, same=hashlib.sha256(data).hexdigest() == digest, size=len(data))
     elif request["do"] == "noise":
         print("this is no JSON\\n[1, 2]\\n" + json.dumps({"kind": "output", "text": "ä" * request["length"]}), flush=True)

@@ -66,7 +66,9 @@ def test_a_jump_host_of_the_users(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -
     said: list[str] = []
     blob = Blob(bytes(range(256)) * 4096)
     assert within(PATIENCE_S, lambda: shell.run("echo inside", said.append)) == 0
-    assert within(PATIENCE_S, lambda: list(shell.talk({"do": "apply"}, [blob])))[0]["same"]
+    assert within(PATIENCE_S, lambda: list(shell.talk({"do": "apply", "blobs": {blob.digest: blob.size}}, [blob])))[0][
+        "same"
+    ]
     assert said == ["inside"]
     assert shell.host_key == sshd.host_keys["ssh-ed25519"]
     jump_host.send(SIGKILL)

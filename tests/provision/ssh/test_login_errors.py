@@ -65,7 +65,7 @@ def test_a_connection_that_ends_while_blobs_are_sent(sshd: Sshd, shell: SshShell
     assert next(shell.talk({"do": "facts"}))["kind"] == "facts"
     sshd.send(SIGSTOP)
     with pytest.raises(AccessError, match="was lost"):
-        within(PATIENCE_S, lambda: list(shell.talk({"do": "apply"}, [Blob(bytes(32 << 20))])))
+        within(PATIENCE_S, lambda: list(shell.talk({"do": "apply", "blobs": {"any": 32 << 20}}, [Blob(bytes(32 << 20))])))
 
 
 @pytest.mark.scenario

@@ -1,7 +1,5 @@
 """A file that the card has lost is told from one that `up` has removed, and the right services hear of it."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from picluster.controller.plan.desired_state import SSH_DROP_IN
@@ -9,15 +7,16 @@ from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
 from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.apply import execute_steps
+from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.provision.remote.facts import collect_facts
-from picluster.provision.steps import DiscardDamage, Remove, Restore, Write, encode_step
+from picluster.provision.remote.steps.files import Remove, Write
+from picluster.provision.remote.steps.restore import Restore
 from picluster.services.card.system.verification import verify_files
 from tests.machines.cards.damage import DAMAGES, fill_with_zeros, lose
 from tests.provision.remote.stage import OWN, Pretended
 
 UNIT = "/etc/systemd/system/container-wiki.service"
 KEY = "/etc/picluster/cluster.key"
-CHANNEL = SimpleNamespace(is_disconnected=bool, report_start=str, report_done=str)
 
 
 @pytest.fixture
@@ -26,7 +25,7 @@ def node(tmp_path):
 
 
 def apply(node, *steps):
-    execute_steps(node.work(), CHANNEL, [encode_step(step) for step in steps])
+    execute_steps(node.work(), steps)
 
 
 def write(path, content=b"text"):

@@ -14,14 +14,13 @@ import pytest
 from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, note_path
 from picluster.provision.remote.card.damage import read_damage
-from picluster.provision.remote.card.repair import discard_damage
+from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import LINKS, STORE
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.images import load_image
-from picluster.provision.steps import Blob, encode_step
+from picluster.provision.steps import Blob
 from picluster.services.card.system.verification import verify_files, verify_images
 from tests.machines.cards.damage import DAMAGES
 from tests.services.containers import test_interrupted_loading
@@ -38,7 +37,7 @@ def verify(pi):
 
 
 def fix(pi, names=("old", "other")):
-    discard_damage(StepContext(pi.node), {"services": names})
+    DiscardDamage(names).apply(StepContext(pi.node))
     for name in names:
         pi.up(name)
 
@@ -150,7 +149,7 @@ def load(pi, name, *archives):
     step = image_step(name, *map(Blob, archives))
     for part in step.parts:
         (ensure_state_directory(pi.node, "blobs") / part.digest).write_bytes(part.data)
-    load_image(StepContext(pi.node), encode_step(step))
+    step.apply(StepContext(pi.node))
 
 
 def test_odd_layers_raise_no_alarm_and_one_wrong_byte_does(tmp_path):

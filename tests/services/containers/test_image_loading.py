@@ -5,7 +5,6 @@ import platform
 import tempfile
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,7 +15,8 @@ from picluster.provision.remote.layers import STORE, list_stored_layers
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.steps import Blob, LoadImage, encode_step
+from picluster.provision.remote.steps.images import LoadImage
+from picluster.provision.steps import Blob
 from tests.podman import layer, own_podman
 from tests.provision.example_nodes import INVENTORY
 
@@ -54,8 +54,7 @@ def make_node(root, place, podman, *steps):
 
 
 def apply_steps(node, *steps):
-    talk = SimpleNamespace(is_disconnected=lambda: False, report_start=print, report_done=print)
-    execute_steps(StepContext(node), talk, [encode_step(step) for step in steps])
+    execute_steps(StepContext(node), steps)
 
 
 @pytest.mark.slow

@@ -19,8 +19,7 @@ from picluster.provision.remote.layers import STORE, list_stored_layers
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.images import delete_image_blobs, load_image
-from picluster.provision.steps import Blob, encode_step
+from picluster.provision.steps import Blob
 from tests.podman import Podman
 from tests.services.containers.test_image_loading import image_step
 from tests.volumes.system import test_btrfs
@@ -103,8 +102,8 @@ class Pi(Commands):
             if part.digest not in list_stored_layers(self.node):
                 (blobs / part.digest).write_bytes(b"broken" if has_broken_top and part is step.parts[-1] else part.data)
         context = StepContext(self.node)
-        load_image(context, encode_step(step))
-        delete_image_blobs(context, [encode_step(step)])
+        step.apply(context)
+        step.clean_up(context)
 
     def check_images(self):
         """Each image that the node claims to have has all of its files."""

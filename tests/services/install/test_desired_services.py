@@ -11,6 +11,7 @@ import pytest
 from picluster.controller.plan.desired_state import build_fact_question
 from picluster.controller.plan.node_planner import build_follow_up_question
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import slice_of
 from picluster.core.unit_steps import RUNTIME
 from picluster.inventory import load
@@ -18,8 +19,9 @@ from picluster.provision.facts import Facts, UnitFact
 from picluster.provision.node_context import SourceFile
 from picluster.provision.plan import NodePlan, Plan
 from picluster.provision.plan_text import describe_plan
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.restarts import hash_dependencies
-from picluster.provision.steps import encode_step
 from tests.controller.plan.test_desired_state import what, written
 from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, a_file, apply_steps, node, plan
 
@@ -112,10 +114,10 @@ def test_nothing_but_the_lease_may_start_what_runs_once() -> None:
         "TimeoutStartSec=90",
         "TimeoutStopSec=20",
     ]
-    steps = [encode_step(step) for step in found.steps]
+    steps = [to_plain(step) for step in found.steps]
     (there,) = [index for index, step in enumerate(steps) if step.get("path") == DROP_IN]
-    installs = [index for index, step in enumerate(steps) if step["do"] == "packages"]
-    assert steps[there + 1] == {"do": "unit", "name": "home.service", "enabled": None, "state": ""}, "systemd reads it"
+    installs = [index for index, step in enumerate(found.steps) if isinstance(step, InstallPackages)]
+    assert found.steps[there + 1] == ChangeUnit("home.service"), "systemd reads it"
     assert there + 1 < min(installs)
     assert not [step for step in steps if step.get("name") == "home.service" and (step.get("enabled") or step.get("state"))]
 
@@ -123,7 +125,7 @@ def test_nothing_but_the_lease_may_start_what_runs_once() -> None:
 def test_what_is_said_of_other_units_of_a_package_is_there_before_the_package() -> None:
     other = "/etc/systemd/system/other.service.d/home.conf"
     found = planned(BOOKWORM, HOME.replace("files = {", f'files = {{ "{other}" = "home/conf",'))
-    steps = [encode_step(step) for step in found.steps]
+    steps = [to_plain(step) for step in found.steps]
     places = [index for index, step in enumerate(steps) if step.get("path") == other]
     installs = [index for index, step in enumerate(steps) if "home-package" in step.get("names", ())]
     assert (len(places), len(installs)) == (1, 1)
@@ -132,7 +134,7 @@ def test_what_is_said_of_other_units_of_a_package_is_there_before_the_package() 
 
 def test_packages_of_services_never_come_without_their_conditions() -> None:
     only = Plan((planned(BOOKWORM, HOME),)).limit_to_parts(["packages"])
-    names = [name for step in only.nodes[0].steps if step.do == "packages" for name in encode_step(step)["names"]]
+    names = [name for step in only.nodes[0].steps if isinstance(step, InstallPackages) for name in step.names]
     assert "home-package" not in names
     assert "htop" not in names, "the inventory names it for the system, too"
 
@@ -158,9 +160,9 @@ def test_cut_off_after_any_step_it_arrives_and_can_be_taken_back(every: int) -> 
 def test_what_runs_everywhere_starts_with_its_files() -> None:
     found = planned(BOOKWORM, NAMES)
     (change,) = [change for change in found.changes if change.what == "dnsmasq"]
-    (step,) = [encode_step(step) for step in change.steps if step.do == "unit"]
-    assert (step["enabled"], step["state"]) == (True, "restarted"), "its package has started it without them"
-    assert EXECUTOR in [encode_step(step).get("name") for step in found.steps]
+    (step,) = [step for step in change.steps if isinstance(step, ChangeUnit)]
+    assert (step.enabled, step.state) == (True, "restarted"), "its package has started it without them"
+    assert EXECUTOR in [to_plain(step).get("name") for step in found.steps]
 
 
 @pytest.mark.parametrize("state", ["static", "indirect", "alias", "generated", "enabled"])
@@ -186,7 +188,7 @@ def test_what_runs_everywhere_starts_at_boot_until_it_is_removed(unit: str, stat
 def test_a_changed_file_reaches_the_service_that_reads_it(source: str, once: str | None, everywhere: str | None) -> None:
     after = done(BOOKWORM, HOME, NAMES)
     found = planned(after, HOME, NAMES, files={source: SourceFile(b"changed\n", 0o644)})
-    states = {encode_step(step)["name"]: encode_step(step)["state"] for step in found.steps if "state" in encode_step(step)}
+    states = {step.name: step.state for step in found.steps if "state" in to_plain(step)}
     assert (states.get("home.service"), states.get("dnsmasq.service")) == (once, everywhere)
     assert [bool(change.version) for change in found.changes] == [False, True, False]
     assert found.changes[2].meaning == "", "a service that does not run here, or reads it without a restart"
@@ -208,7 +210,7 @@ def test_a_service_that_runs_already_has_to_start_under_its_lease() -> None:
     """The executor would not find it in its slice, and never end it."""
     facts = replace(BOOKWORM, units={**BOOKWORM.units, "home.service": RUNS})
     found = planned(facts, HOME)
-    told_to = [encode_step(step)["state"] for step in found.steps if step.do == "refresh_unit"]
+    told_to = [step.state for step in found.steps if isinstance(step, RefreshUnit)]
     assert told_to == ["stopped", ""], "once, before the agent knows of it"
     (change,) = [change for change in found.changes if change.what == DROP_IN]
     assert change.meaning == "home.service is running: it will be stopped, then started on the node that holds its address"
@@ -219,9 +221,9 @@ def test_what_left_the_inventory_is_stopped_and_taken_back() -> None:
     found = planned(after, NAMES)
     gone = [DROP_IN, "/etc/home.conf", "/etc/home.password", "/etc/systemd/system/home.service"]
     assert of_services(found) == ["home.service", *sorted(gone)]
-    (stop,) = [encode_step(step) for step in found.steps if encode_step(step).get("name") == "home.service"]
+    (stop,) = [to_plain(step) for step in found.steps if to_plain(step).get("name") == "home.service"]
     assert (stop["enabled"], stop["state"]) == (False, "stopped")
-    order = [encode_step(step).get("name") for step in found.steps]
+    order = [to_plain(step).get("name") for step in found.steps]
     assert order.index("picluster.service") < order.index("home.service"), "the agent no longer wants it"
     last = planned(done(after, NAMES))
     assert "picluster-executor" in what(last), "no service is left"
@@ -269,8 +271,8 @@ def test_one_question_is_enough(name: str) -> None:
 
 def test_secrets_are_shown_nowhere() -> None:
     found = planned(BOOKWORM, HOME)
-    (step,) = [step for step in found.steps if encode_step(step).get("path") == "/etc/home.password"]
-    assert (encode_step(step)["mode"], encode_step(step)["owner"], step.secret) == (0o600, "root:root", True)
+    (step,) = [step for step in found.steps if to_plain(step).get("path") == "/etc/home.password"]
+    assert (step.mode, step.owner, step.secret) == (0o600, "root:root", True)
     shown = json.dumps([Plan((found,)).as_json(), describe_plan(Plan((found,)), diff=True)])
     assert PASSWORD.decode().strip() not in shown + repr(WITH_SERVICES)
     assert "colour = green" in shown
@@ -298,9 +300,9 @@ def test_what_was_stopped_by_hand_is_not_started() -> None:
     assert [change.reason for change in changed.changes if change.what == "dnsmasq"] == [
         "has changed, but was stopped manually"
     ]
-    assert not [step for step in changed.steps if encode_step(step).get("state")]
+    assert not [step for step in changed.steps if to_plain(step).get("state")]
     removed = replace(stopped, units={**after.units, "dnsmasq.service": UnitFact("loaded", "disabled", "inactive")})
-    [enabling] = [step for step in map(encode_step, planned(removed, NAMES).steps) if step.get("enabled")]
+    [enabling] = [step for step in map(to_plain, planned(removed, NAMES).steps) if step.get("enabled")]
     assert (enabling["name"], enabling.get("state", "")) == ("dnsmasq.service", "")
     started = a_file("boot\n4 started names\n")
     wanted = replace(stopped, files={**stopped.files, "/run/picluster/service-orders": started})

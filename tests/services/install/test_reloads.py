@@ -2,7 +2,8 @@
 
 import pytest
 
-from picluster.provision.steps import ChangeUnit, RefreshUnit, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from tests.controller.keys.home import Home, make_cards
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,8 @@ from picluster.inventory import load
 from picluster.provision.facts import FileFact
 from picluster.provision.node_context import CONTROLLERS
 from picluster.provision.plan import Plan
-from picluster.provision.steps import Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import LoadImage, RemoveImages
 from picluster.services.containers.install import image_marker_path
 from picluster.services.firewall.install import SCRIPT as FIREWALL
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
@@ -98,7 +99,7 @@ def test_each_program_is_written_before_any_file_that_calls_it(parts):
 
 def test_a_fix_of_the_runtime_changes_nothing_else():
     """So it restarts nothing, and begins no update."""
-    facts = apply_steps(BOOKWORM, [step for step in plan_node().steps if "image" not in step.do])
+    facts = apply_steps(BOOKWORM, [step for step in plan_node().steps if not isinstance(step, LoadImage | RemoveImages)])
     images = {image_marker_path(name): FileFact(READY.digest, 0o600, "root:root") for name in ("notes", "job")}
     facts = replace(facts, files={**facts.files, **images, CONTROLLERS: a_file("memory\n")})
     assert plan_node(facts).changes == ()

@@ -13,7 +13,7 @@ from picluster.controller.plan.report import Report
 from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory
 from picluster.provision.plan import Change, NodePlan, Plan
-from picluster.provision.steps import Write
+from picluster.provision.remote.steps.files import Write
 from picluster.runtime.system.mounts import folders
 from picluster.runtime.system.mounts.seeds import apply_seed
 from picluster.services.install.service_files import read_service_files, seed_name

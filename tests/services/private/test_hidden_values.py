@@ -16,8 +16,9 @@ from picluster.errors import InventoryError
 from picluster.inventory.files import read_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed, read_installed
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.secrets import open_secrets
-from picluster.provision.steps import Stamp, Write
 from picluster.provision.versions import stamp_name
 from picluster.runtime.rules.podman_arguments import build_arguments
 from picluster.runtime.system.private_values import reveal_settings
@@ -270,7 +271,7 @@ def test_a_node_recognises_its_installed_version_for_a_rehearsal(example, has_un
     (root := example.folder / "node").mkdir()
     node, model = Pretended(root), example.nodes["pi1"]
     for service in services:
-        node.do(Stamp(stamp_name(service.name), model.stamps[stamp_name(service.name)]))
+        node.do(WriteStamp(stamp_name(service.name), model.stamps[stamp_name(service.name)]))
         assert find_installed_service(service, node.at("/var/lib/picluster"), node.at("/")) is None
         for path in {unit_path(service), values_path(service.name)} & model.files.keys():
             node.at(path).parent.mkdir(parents=True, exist_ok=True)

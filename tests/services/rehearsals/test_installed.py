@@ -1,7 +1,7 @@
 """A rehearsal starts what a takeover would start, whatever the node's inventory says."""
 
 from picluster.inventory.stored import load_installed
-from picluster.provision.steps import Stamp
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.rehearsals.system.installed_settings import find_installed_service
 from picluster.services.updates.record import Side, UpdateRecord
@@ -25,7 +25,7 @@ def version_with(mood):
 
 def test_settings_that_are_staged_undone_or_left_out_are_not_rehearsed(tmp_path):
     node = Pretended(tmp_path)
-    node.do(Stamp(stamp_name("home"), version_with("good").to_stamp_text()))
+    node.do(WriteStamp(stamp_name("home"), version_with("good").to_stamp_text()))
     (node.programs / "systemctl").write_text("#!/bin/sh\n")
     files = UpdateFiles(node.node(), "home")
 

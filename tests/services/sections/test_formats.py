@@ -17,7 +17,7 @@ from picluster.inventory.files import read_for_nodes
 from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.stored import StoredInventory, load_installed, read_app_files
 from picluster.provision.remote.places import INVENTORY
-from picluster.provision.steps import Write
+from picluster.provision.remote.steps.files import Write
 from picluster.services.containers.private_values import collect_all_values, load_revealed
 from tests.controller.keys.home import Edition, run_up
 from tests.services.private.example import MARK, Example

@@ -19,7 +19,12 @@ from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, SourceFile
 from picluster.provision.plan import Plan
-from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import LoadImage
+from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.remote.steps.units import RefreshUnit
+from picluster.provision.steps import Blob
 from picluster.provision.versions import PartKind, Version
 from picluster.services.commands.rollback import describe_unrestored_data
 from picluster.services.containers.install import image_marker_path
@@ -79,7 +84,7 @@ def record_steps(steps, before=BOOKWORM, version="1"):
         for one in steps
         if isinstance(one, LoadImage)
     }
-    stamps = {step.name: step.value for step in steps if isinstance(step, Stamp)}
+    stamps = {step.name: step.value for step in steps if isinstance(step, WriteStamp)}
     units = {step.name: UnitFact("loaded", "static", "active") for step in steps if isinstance(step, RefreshUnit)}
     return replace(before, files=before.files | files, stamps=before.stamps | stamps, units=before.units | units)
 
@@ -150,7 +155,7 @@ def test_a_stamp_without_the_ports_of_a_bare_container_is_renewed_without_a_rest
     stored = stamp_without_ports(facts)
     direct, held = split(BARE, replace(facts, stamps=facts.stamps | {"version-notes": stored.to_stamp_text()}))
     assert not held
-    assert [step for step in direct if not isinstance(step, Stamp)] == list(split(BARE, facts)[0])
+    assert [step for step in direct if not isinstance(step, WriteStamp)] == list(split(BARE, facts)[0])
     [renewed] = [Version.from_stamp_text(step.value) for step in direct if getattr(step, "name", "") == "version-notes"]
     assert "stored" in renewed.replaces
     assert has_settings_of(load(INVENTORY + BARE, "home.toml").services[0], stored)
@@ -262,7 +267,7 @@ def test_what_a_new_release_adds_to_a_unit_is_no_update(installed):
 def test_a_version_is_recorded_once():
     assert not any(change.version for change in planned(COPIED, installed(COPIED))[1].nodes[0].changes)
     direct, held = split(COPIED, of_release_3(COPIED))
-    assert (held, [step.name for step in direct if isinstance(step, Stamp)]) == ({}, ["version-notes"])
+    assert (held, [step.name for step in direct if isinstance(step, WriteStamp)]) == ({}, ["version-notes"])
 
 
 def version_for(facts, image="1", conf=b"blue\n"):
@@ -365,7 +370,7 @@ def test_one_run_is_enough_whatever_replaces_an_updated_service(first, second):
     for text in (SUCCESSORS[first], SUCCESSORS[second]):
         facts = installed(text, facts, "3")
         steps = planned(text, facts, "3")[1].nodes[0].steps
-        assert [step for step in steps if isinstance(step, Stamp | Write | Restore | LoadImage)] == []
+        assert [step for step in steps if isinstance(step, WriteStamp | Write | Restore | LoadImage)] == []
 
 
 def test_unchanged_services_have_the_digest_that_release_5_gave_them():
@@ -389,7 +394,7 @@ def report_ports(facts, tmp_path):
 def test_a_node_reports_the_old_ports_until_the_trial_has_installed_the_new_ones(tmp_path, before, ports):
     facts = installed(with_ports(*before))
     direct, held = split(with_ports("9090:80"), facts)
-    assert not [step for step in direct if isinstance(step, Stamp) and step.name == "version-notes"]
+    assert not [step for step in direct if isinstance(step, WriteStamp) and step.name == "version-notes"]
     assert report_ports(facts, tmp_path) == ports
     stamps = {"version-notes": held["notes"].make_version_stamp("pi1", "1").to_stamp_text()}
     assert report_ports(replace(facts, stamps=stamps), tmp_path) == (9090,)
@@ -403,5 +408,5 @@ def test_a_stamp_of_0_8_0_gets_its_ports_and_stays_the_same_version(tmp_path):
     assert report_ports(old_facts, tmp_path) is None
     direct, held = split(text, old_facts)
     assert not held
-    assert [step for step in direct if step not in split(text, facts)[0]] == [Stamp("version-notes", json.dumps(stamp))]
-    assert Stamp("version-notes", json.dumps(stamp)) not in split(text, facts)[0]
+    assert [step for step in direct if step not in split(text, facts)[0]] == [WriteStamp("version-notes", json.dumps(stamp))]
+    assert WriteStamp("version-notes", json.dumps(stamp)) not in split(text, facts)[0]

@@ -6,7 +6,9 @@ from functools import cache
 import pytest
 
 from picluster.core.model.inventory import Node
-from picluster.provision.steps import RemoveImages, Stamp, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.images import RemoveImages
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import Version
 from picluster.services.updates.items import ImageItem, StampItem
 from picluster.services.updates.planner import UpdatePlanner
@@ -151,7 +153,7 @@ def test_which_setting_makes_an_update(line, is_update):
 def test_the_list_of_all_files_is_no_part_of_a_version_that_may_be_undone():
     text = NOTES.replace('"conf" }', '"conf", "/etc/more.conf" = "conf" }')
     rest, _ = deploy(text, (), nodes := Nodes(), facts=facts_of(NOTES))
-    assert "services" in [step.name for step in rest.steps if isinstance(step, Stamp)]
+    assert "services" in [step.name for step in rest.steps if isinstance(step, WriteStamp)]
     assert "services" not in [item.name for item in nodes.offers[0][0].new if isinstance(item, StampItem)]
 
 
@@ -160,7 +162,7 @@ def test_only_after_a_success_a_node_records_the_version_and_forgets_a_removed_f
     text, before = NOTES.partition("files =")[0], facts_of(NOTES)
     rest, _ = deploy(text, IMAGE, nodes := Nodes(fails=fails), facts=before)
     assert RemoveImages() in nodes.steps
-    stamps = before.stamps | {step.name: step.value for step in (*rest.steps, *nodes.steps) if isinstance(step, Stamp)}
+    stamps = before.stamps | {step.name: step.value for step in (*rest.steps, *nodes.steps) if isinstance(step, WriteStamp)}
     assert (stamps == before.stamps, CONF in stamps["services"]) == (fails, fails)
     assert Version.from_stamp_text(stamps["version-notes"]).update == ("" if fails else "first")
 
@@ -168,7 +170,7 @@ def test_only_after_a_success_a_node_records_the_version_and_forgets_a_removed_f
 def test_a_file_stays_listed_after_a_failed_update_also_if_another_service_is_removed():
     other = '[services.other]\nimage = "notes:1"\naddress = "web"\nfiles = { "/etc/other.conf" = "conf" }\n'
     rest, _ = deploy(NOTES.partition("files =")[0], IMAGE, nodes := Nodes(fails=True), facts=facts_of(NOTES + other))
-    lists = [step.value for step in (*rest.steps, *nodes.steps) if isinstance(step, Stamp) and step.name == "services"]
+    lists = [step.value for step in (*rest.steps, *nodes.steps) if isinstance(step, WriteStamp) and step.name == "services"]
     assert CONF in lists[-1]
     assert "other" not in lists[-1]
 

@@ -10,7 +10,8 @@ from picluster.core.model.services import RunMode, Service
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.remote.failure import Failure
-from picluster.provision.steps import Stamp, Write
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.versions import PartKind, Version, VersionPart
 from picluster.services.updates.items import FileItem, StampItem
 from picluster.services.updates.node_paths import lasting_hook_path
@@ -134,7 +135,7 @@ def test_a_version_is_offered_until_its_trial_has_ended_and_a_direct_change_ends
         files.conclude(update, side)
         assert (offered.exists(), files.read_installed_version(update).digest) == (False, digest)
     assert UpdateFiles(node.node(), "another-name").find_previous_update(["home"]).id == "first"
-    node.do(Stamp("version-home", replace(version, digest="direct").to_stamp_text()))
+    node.do(WriteStamp("version-home", replace(version, digest="direct").to_stamp_text()))
     assert files.find_previous_update() is None
 
 

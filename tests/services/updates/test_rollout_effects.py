@@ -18,6 +18,7 @@ from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from tests.controller.shells import Answering, Heard
 from tests.core.conditions.snapshots import NAMES, cluster, once
 from tests.services.updates.played_pi import HOME, WIKI, Behaviour, PlayedPi
+from tests.support.calls import answer_with, read_steps
 
 ONE_AT_A_TIME = threading.Lock()
 """The Pis share the modules of this process."""
@@ -29,9 +30,9 @@ class Shell(Answering):
         self._pi = pi
 
     def talk(self, request, _blobs=()):
-        for step in request["steps"]:
-            self._pi.stamp(step["name"], step["value"])
-            yield {"kind": "done"}
+        for step in read_steps(request):
+            self._pi.stamp(step.name, step.value)
+        return answer_with(None)
 
     def _answer(self, line, _root):
         if line.startswith(" ".join(PROGRAM)):

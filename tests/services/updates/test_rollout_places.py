@@ -15,6 +15,7 @@ from picluster.services.updates.requests import StageUpdate
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from tests.controller.shells import Answering, Heard, inventory_of
 from tests.core.conditions.snapshots import FAILED, NAMES, RUNNING, STARTING, STOPPED, cluster, everywhere, once
+from tests.support.calls import answer_with, read_steps
 from tests.support.tables import cases
 
 ON_PI2 = cluster(once(STOPPED, RUNNING), holder="pi2")
@@ -90,7 +91,7 @@ def test_the_steps_of_an_update(snapshots, options, steps):
                 )
             ]
 
-        return Answering([{"kind": "done"}], program=program)
+        return Answering(answer_with(None), program=program)
 
     group = ServiceGroup("wiki", (Service("wiki", "wiki.service", snapshots[0].services[0].run, "web"),))
     ending, offers = UpdateOutcome(("wiki",), **options), dict.fromkeys(NAMES, UpdateRecord("wiki", "first", (), ()))
@@ -152,7 +153,7 @@ def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
     def enter(node):
         def program(line, _root):
             [upload] = shell.requests
-            assert [step["value"] for step in upload["steps"]] == [offers[node.name].serialize()]
+            assert [step.value for step in read_steps(upload)] == [offers[node.name].serialize()]
             requests[node.name].append(" ".join(word for word in line.split()[3:-1] if word != "id=first"))
             return 0, [
                 json.dumps(
@@ -160,7 +161,7 @@ def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
                 )
             ]
 
-        shell = Answering([{"kind": "done"}], program=program)
+        shell = Answering(answer_with(None), program=program)
         return shell
 
     group = ServiceGroup("wiki", (Service("wiki", "wiki.service", RunMode.ONCE, "web"),))

@@ -5,10 +5,9 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from release import ROOT, write_files
+from release import ROOT, find, write_files
 
 from picluster.inventory.files import read_for_nodes
-from picluster.provision.steps import Stamp
 from picluster.provision.versions import Version
 from tests.controller.keys import table
 from tests.controller.keys.home import Edition, Home, make_cards
@@ -132,7 +131,7 @@ def write_homes():
 def compute_digests(folder):
     Home(folder, {}, {"one": "example\n"})
     plans, _ = Edition(folder / "home.toml").survey(make_cards())
-    stamps = {step.name: step.value for step in plans[0].steps if isinstance(step, Stamp)}
+    stamps = {step.name: step.value for step in plans[0].steps if isinstance(step, find("WriteStamp Stamp", "provision"))}
     inventory, text = read_for_nodes(folder / "home.toml")
     versions = {service.name: Version.from_stamp_text(stamps[f"version-{service.name}"]) for service in inventory.services}
     return {

@@ -21,12 +21,15 @@ from release import MINOR, ROOT, find, pick, read_sources, write_files
 from picluster.inventory import files as inventory_files
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage
-from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Stamp, Write
+from picluster.provision.steps import Blob
 from picluster.services.updates.record import Side
 from picluster.services.updates.system.files import UpdateFiles
 from tests.provision.example_nodes import BOOKWORM, MATERIAL, NOW_S
 from tests.provision.remote.stage import Pretended
 
+LoadImage, RefreshUnit, Stamp, Write = (
+    find(names, "provision") for names in ("LoadImage", "RefreshUnit", "WriteStamp Stamp", "Write")
+)
 INSTALLED = "/etc/picluster/cluster.toml"
 HOME = """[cluster]
 name = "home"

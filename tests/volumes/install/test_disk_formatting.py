@@ -8,7 +8,8 @@ from picluster.controller.plan.node_planner import build_node_plan
 from picluster.inventory import load
 from picluster.provision.facts import DiskFact
 from picluster.provision.node_context import list_planned_services
-from picluster.provision.steps import FormatDisk, MakeDirectory
+from picluster.provision.remote.steps.disks import FormatDisk
+from picluster.provision.remote.steps.files import MakeDirectory
 from picluster.volumes.install.disk_formatting import list_unconfirmed_disks
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 

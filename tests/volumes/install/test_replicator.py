@@ -8,7 +8,9 @@ from picluster.controller.plan.desired_state import build_fact_question
 from picluster.controller.plan.node_planner import build_node_plan
 from picluster.errors import PiclusterError
 from picluster.inventory import load
-from picluster.provision.steps import ChangeUnit, InstallPackages, Write
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.units import ChangeUnit
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file
 
 COPIED = """

@@ -16,7 +16,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.plan import Plan
-from picluster.provision.steps import SetHostName
+from picluster.provision.remote.steps.system import SetHostName
 from picluster.services.links.peers import get_links
 from picluster.services.old_addresses.install import list_returning_nodes
 from picluster.services.old_addresses.ports import find_given_up_address, list_awaited_apps

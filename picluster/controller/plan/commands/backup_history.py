@@ -25,8 +25,8 @@ from picluster.provision.node_context import BackupMaterial
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.node_client import LabelledStep, apply_steps
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.remote.steps.apt import InstallPackages
 from picluster.provision.secrets import FIRST_SETUP
-from picluster.provision.steps import InstallPackages
 
 INSTALL_S = 3_600.0
 

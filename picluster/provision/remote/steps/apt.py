@@ -15,15 +15,16 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Collection, Sequence
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.card.damage import is_blank
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Entry, ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.dpkg import DpkgRecords, describe_dpkg_lock_holder, list_packages_to_reinstall
-from picluster.provision.remote.steps.system import write_stamp
+from picluster.provision.remote.steps.system import WriteStamp
+from picluster.provision.steps import Step
 
 LOCK_TIMEOUT_S = 600.0
 LOCK_POLL_S = 0.5
@@ -53,34 +54,36 @@ KEEP_NO_ARCHIVES = "--option=APT::Keep-Downloaded-Packages=false"
 APT_GET = ("apt-get", "--yes", "--quiet", "--no-install-recommends", *(f"--option={option}" for option in OPTIONS))
 
 
-def install_packages(context: StepContext, step: dict[str, Any]) -> bool:
-    """Install the step's missing packages, after repairing an interrupted dpkg. Returns whether there was anything to do.
+@frozen_dataclass
+class InstallPackages(Step):
+    """Install the distribution's missing packages, after repairing an interrupted dpkg. Fails with apt's message."""
 
-    An unknown package is skipped and recorded in a stamp if the step lists it as `wished`. Raises Failure with apt's
-    message.
-    """
-    names = [str(name) for name in step["names"]]
-    optional = {str(name) for name in step.get("wished", ())}
-    record_new_packages(context)
-    packages = DpkgRecords(context.node)
-    if not _select_missing_packages(packages, names) and not packages.is_broken:
-        return False
-    wait_for_lock(context)
-    repair_dpkg(context)
-    missing = _select_missing_packages(DpkgRecords(context.node), names)
-    unknown: set[str] = set()
-    try:
-        if missing:
-            unknown = _install_available(context, missing, optional)
-    finally:
+    names: tuple[str, ...]
+    wished: tuple[str, ...] = ()
+    """Packages that are skipped, and recorded in a stamp, if they do not exist."""
+
+    def apply(self, context: StepContext) -> bool:
+        optional = set(self.wished)
         record_new_packages(context)
-    if optional:
-        _record_unknown_packages(context, unknown, optional)
-    missing = [name for name in _select_missing_packages(DpkgRecords(context.node), names) if name not in unknown]
-    if missing:
-        raise Failure(f"apt-get reported success, but {', '.join(missing)} is not installed")
-    sync_system(context)
-    return True
+        packages = DpkgRecords(context.node)
+        if not _select_missing_packages(packages, self.names) and not packages.is_broken:
+            return False
+        wait_for_lock(context)
+        repair_dpkg(context)
+        missing = _select_missing_packages(DpkgRecords(context.node), self.names)
+        unknown: set[str] = set()
+        try:
+            if missing:
+                unknown = _install_available(context, missing, optional)
+        finally:
+            record_new_packages(context)
+        if optional:
+            _record_unknown_packages(context, unknown, optional)
+        missing = [name for name in _select_missing_packages(DpkgRecords(context.node), self.names) if name not in unknown]
+        if missing:
+            raise Failure(f"apt-get reported success, but {', '.join(missing)} is not installed")
+        sync_system(context)
+        return True
 
 
 def sync_system(context: StepContext) -> None:
@@ -213,7 +216,7 @@ def _record_unknown_packages(context: StepContext, unknown: Collection[str], tri
     before = stamp_file.read_text(encoding="utf-8").split() if stamp_file.is_file() else []
     names = sorted({*(name for name in before if name not in tried), *unknown})
     if names != before:
-        write_stamp(context, {"name": NO_SUCH_PACKAGES, "value": " ".join(names)})
+        WriteStamp(NO_SUCH_PACKAGES, " ".join(names)).apply(context)
 
 
 def _install_with_fresh_lists(context: StepContext, names: Sequence[str]) -> None:

@@ -14,9 +14,11 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
+from picluster.provision.steps import Step
 
 Entry = dict[str, Any]
 COLUMNS = "PATH,TYPE,RO,SIZE,VENDOR,MODEL,SERIAL,FSUSED,MOUNTPOINT"
@@ -45,39 +47,43 @@ def inspect_disks(node: Node, serials: list[str]) -> list[Entry]:
     return [_inspect_disk(node, disk, with_content=_read_column(disk, "serial") in serials) for disk in disks]
 
 
-def format_disk(context: StepContext, step: dict[str, Any]) -> bool:
-    """Erase a disk and make a btrfs file system for volumes on it. Returns False if it has that already. Raises Failure if
-    the disk is in use, or is not the one that the user agreed to erase. `step` has the disk's `serial`, and the `content`
-    that it had when the user agreed, which it must still have."""
-    serial = str(step["serial"])
-    commands = context.node.commands
-    matches = [disk for disk in inspect_disks(context.node, [serial]) if disk["serial"] == serial]
-    if len(matches) != 1:
-        raise Failure(f"{len(matches) or 'no'} disks have the serial number {serial}, expected one")
-    [disk] = matches
-    if disk["ready"]:
-        return False
-    name = f"the disk {serial} ({disk['about']})"
-    if disk["refusal"]:
-        raise Failure(f"{name} was not formatted: {disk['refusal']}")
-    if disk["content"] != step["content"]:
-        present_content = disk["content"] or "nothing"
-        agreed_content = step["content"] or "nothing"
-        raise Failure(
-            f"{name} was not formatted: it contains {present_content}, but contained {agreed_content} when you confirmed. "
-            "Run this again"
-        )
-    try:
-        os.close(os.open(context.node.locate(disk["path"]), os.O_RDWR | os.O_EXCL))
-    except OSError as error:
-        raise Failure(f"{name} was not formatted: it is in use or cannot be written ({error.strerror})") from error
-    # Partitions first. Otherwise the kernel keeps them, and a line in /etc/fstab could mount one inside the new data.
-    commands.run("wipefs", "--quiet", "--all", "--force", *reversed(disk["devices"]))
-    if len(disk["devices"]) > 1:
-        _forget_partitions(context.node, disk["path"])
-    commands.run("mkfs.btrfs", "--quiet", "--force", SECTORS, f"--label={LABEL}{serial}", disk["path"])
-    commands.ask("udevadm", "settle")
-    return True
+@frozen_dataclass
+class FormatDisk(Step):
+    """Erase a disk and make a btrfs file system for volumes on it, unless it has one. Fails if the disk is in use."""
+
+    serial: str
+    content: str
+    """What the disk contained when the user agreed, which it must still contain."""
+
+    def apply(self, context: StepContext) -> bool:
+        commands = context.node.commands
+        matches = [disk for disk in inspect_disks(context.node, [self.serial]) if disk["serial"] == self.serial]
+        if len(matches) != 1:
+            raise Failure(f"{len(matches) or 'no'} disks have the serial number {self.serial}, expected one")
+        [disk] = matches
+        if disk["ready"]:
+            return False
+        name = f"the disk {self.serial} ({disk['about']})"
+        if disk["refusal"]:
+            raise Failure(f"{name} was not formatted: {disk['refusal']}")
+        if disk["content"] != self.content:
+            present_content = disk["content"] or "nothing"
+            agreed_content = self.content or "nothing"
+            raise Failure(
+                f"{name} was not formatted: it contains {present_content}, but contained {agreed_content} "
+                "when you confirmed. Run this again"
+            )
+        try:
+            os.close(os.open(context.node.locate(disk["path"]), os.O_RDWR | os.O_EXCL))
+        except OSError as error:
+            raise Failure(f"{name} was not formatted: it is in use or cannot be written ({error.strerror})") from error
+        # Partitions first. Otherwise the kernel keeps them, and a line in /etc/fstab could mount one inside the new data.
+        commands.run("wipefs", "--quiet", "--all", "--force", *reversed(disk["devices"]))
+        if len(disk["devices"]) > 1:
+            _forget_partitions(context.node, disk["path"])
+        commands.run("mkfs.btrfs", "--quiet", "--force", SECTORS, f"--label={LABEL}{self.serial}", disk["path"])
+        commands.ask("udevadm", "settle")
+        return True
 
 
 def _forget_partitions(node: Node, path: str) -> None:

@@ -15,15 +15,15 @@ import shutil
 import sys
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.card.damage import is_environment_whole, record_compiled_modules
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import make_parents
-from picluster.provision.remote.steps.wheels import Wheel
+from picluster.provision.steps import Blob, Step
 
 TEST_TIMEOUT_S = 120.0
 FOR_CONTROLLERS = (
@@ -40,33 +40,40 @@ sys.exit({call}())
 """
 
 
-def make_environment(context: StepContext, step: dict[str, Any]) -> bool:
-    """Build the step's virtual environment from wheels, and return True, or False if a working one is there already.
+@frozen_dataclass
+class MakeEnvironment(Step):
+    """Build a virtual environment from wheels, unless a working one is there. After a build, all other stored blobs are
+    deleted. If a wheel is damaged or does not fit, the old environment is unchanged."""
 
-    A broken one is replaced. After a build, all stored blobs except these wheels are deleted. Raises Failure if a wheel is
-    damaged or does not fit; then the old environment is unchanged.
-    """
-    path = str(step["path"])
-    program = str(step["program"])
-    environment = context.node.locate(path)
-    if is_environment_whole(environment) and _test_program(context, environment, program) is None:
-        return False
-    build_directory = locate_build_directory(environment)
-    try:
-        make_parents(context, path)
-        context.manifest.add({"kind": "environment", "name": path})
-        shutil.rmtree(build_directory, ignore_errors=True)
-        _build_environment(context, build_directory, path, step["wheels"], program)
-        if environment.exists():
-            shutil.rmtree(environment)  # it is damaged, or was made for a Python that is no longer installed
-        build_directory.replace(environment)
-        sync_directory(environment.parent)
-    except OSError as error:
-        raise build_write_failure(path, error) from error
-    finally:
-        shutil.rmtree(build_directory, ignore_errors=True)
-    _delete_other_blobs(context, {wheel["digest"] for wheel in step["wheels"]})
-    return True
+    path: str
+    wheels: tuple[Blob, ...]
+    program: str
+    """The console script that must succeed in it (`NAME --version`) before it is used."""
+
+    @property
+    def blobs(self) -> tuple[Blob, ...]:
+        return self.wheels
+
+    def apply(self, context: StepContext) -> bool:
+        environment = context.node.locate(self.path)
+        if is_environment_whole(environment) and _test_program(context, environment, self.program) is None:
+            return False
+        build_directory = locate_build_directory(environment)
+        try:
+            make_parents(context, self.path)
+            context.manifest.add({"kind": "environment", "name": self.path})
+            shutil.rmtree(build_directory, ignore_errors=True)
+            _build_environment(context, build_directory, self.path, self.wheels, self.program)
+            if environment.exists():
+                shutil.rmtree(environment)  # it is damaged, or was made for a Python that is no longer installed
+            build_directory.replace(environment)
+            sync_directory(environment.parent)
+        except OSError as error:
+            raise build_write_failure(self.path, error) from error
+        finally:
+            shutil.rmtree(build_directory, ignore_errors=True)
+        _delete_other_blobs(context, {wheel.digest for wheel in self.wheels})
+        return True
 
 
 def locate_build_directory(environment: Path) -> Path:
@@ -75,17 +82,18 @@ def locate_build_directory(environment: Path) -> Path:
 
 
 def _build_environment(
-    context: StepContext, build_directory: Path, path: str, wheels: list[dict[str, str]], program: str
+    context: StepContext, build_directory: Path, path: str, wheels: tuple[Blob, ...], program: str
 ) -> None:
     """Create a virtual environment that will be moved to `path`: unpack the wheels, write the program's script, compile, and
     test the program. Raises Failure. It is built in `build_directory` and left there, but its scripts already name the
     Python in `path`."""
+    from picluster.provision.remote.steps.wheels import Wheel  # noqa: PLC0415  planning needs no zipfile
+
     python = f"{path}/bin/python3"
     site = _create_empty_environment(build_directory)
     script = ""
-    for entry in wheels:
-        blob = context.node.state_path("blobs") / entry["digest"]
-        with closing(Wheel(blob, entry["digest"], entry["name"])) as wheel:
+    for blob in wheels:
+        with closing(Wheel(context.node.state_path("blobs") / blob.digest, blob.digest, blob.name)) as wheel:
             wheel.unpack(site, build_directory / "bin", python)
             script = wheel.read_console_scripts().get(program, script)
     if not script:

@@ -8,26 +8,51 @@ The FAT partition of a Pi's card has neither modes nor owners. There a file keep
 
 from __future__ import annotations
 
-import base64
 import os
 import re
 import shutil
 import stat
+from dataclasses import field
 from pathlib import Path
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.atomic import open_replacement, replace_link, sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
+from picluster.provision.remote.node import STATE
 from picluster.provision.remote.step_context import StepContext
+from picluster.provision.steps import Step
 
 OWN_UNIT = re.compile(r"/etc/systemd/system/(picluster[^/]*\.(?:service|timer|path|slice))")
 UNIT_FILES = tuple(f"{place}/systemd/system/" for place in ("/etc", "/run", "/lib", "/usr/lib"))
 OTHERS_READ = 0o044
+MAX_WRITTEN_BYTES = 1024 * 1024
+"""The largest inventory fits."""
 
 
-def write_step_file(context: StepContext, step: dict[str, Any]) -> bool:
-    """Write the file that the step `write` describes, and return whether anything has changed."""
-    return write_content(context, step["path"], base64.b64decode(step["content"]), step["mode"], step["owner"])
+@frozen_dataclass
+class Write(Step):
+    """Write a file with content, owner and mode, atomically and synced. A replaced file is kept for `reset`."""
+
+    path: str
+    content: bytes = field(repr=False)
+    mode: int = 0o644
+    owner: str = "root:root"
+    secret: bool = False
+
+    def __post_init__(self) -> None:
+        if len(self.content) > MAX_WRITTEN_BYTES:
+            raise ValueError(f"{self.path}: {len(self.content)} bytes exceed the limit for a step")
+
+    @property
+    def may_touch_folders(self) -> bool:
+        return not self.path.startswith(("/etc/", f"{STATE}/"))
+
+    @property
+    def emptied_paths(self) -> tuple[str, ...]:
+        return () if self.content.strip(b"\0") else (self.path,)
+
+    def apply(self, context: StepContext) -> bool:
+        return write_content(context, self.path, self.content, self.mode, self.owner)
 
 
 def write_content(context: StepContext, path: str, content: bytes, mode: int, owner: str) -> bool:
@@ -53,70 +78,87 @@ def write_content(context: StepContext, path: str, content: bytes, mode: int, ow
     return True
 
 
-def remove_path(context: StepContext, step: dict[str, Any]) -> bool:
-    """Remove the step's path, and return whether it existed. Our virtual environments are removed with their content.
-    Anything else is recorded in the manifest first, and a directory must be empty."""
-    path = step["path"]
-    real_path = context.node.locate(path)
-    try:
-        status = _read_status(real_path)
-        if status is None:
-            return False
-        if context.manifest.was_created_by_us("environment", path):
-            shutil.rmtree(real_path)
-        else:
-            context.manifest.record_original(path)
-            if stat.S_ISDIR(status.st_mode):
-                real_path.rmdir()
+@frozen_dataclass
+class Remove(Step):
+    """Remove a file or an empty directory, which is kept for `reset`. Our virtual environments are removed with their
+    content."""
+
+    path: str
+
+    @property
+    def emptied_paths(self) -> tuple[str, ...]:
+        return (self.path,)
+
+    def apply(self, context: StepContext) -> bool:
+        real_path = context.node.locate(self.path)
+        try:
+            status = _read_status(real_path)
+            if status is None:
+                return False
+            if context.manifest.was_created_by_us("environment", self.path):
+                shutil.rmtree(real_path)
             else:
-                real_path.unlink()
-        sync_directory(real_path.parent)
-    except OSError as error:
-        raise Failure(f"{path} cannot be removed: {error.strerror}") from error
-    note_if_unit_file(context, path)
-    return True
+                context.manifest.record_original(self.path)
+                if stat.S_ISDIR(status.st_mode):
+                    real_path.rmdir()
+                else:
+                    real_path.unlink()
+            sync_directory(real_path.parent)
+        except OSError as error:
+            raise Failure(f"{self.path} cannot be removed: {error.strerror}") from error
+        note_if_unit_file(context, self.path)
+        return True
 
 
-def ensure_directory(context: StepContext, step: dict[str, Any]) -> bool:
-    """Create the step's directory, or correct its mode and owner unless `as_it_is` is set. Returns whether anything has
-    changed."""
-    path = step["path"]
-    mode = step["mode"]
-    owner_ids = context.node.resolve_owner(step["owner"])
-    real_path = context.node.locate(path)
-    try:
-        status = _read_status(real_path)
-        if status is not None:
-            if not stat.S_ISDIR(status.st_mode):
-                raise Failure(f"{path} exists but is not a directory; move it elsewhere, then run this again")
-            return not step.get("as_it_is") and _correct_permissions(context, path, real_path, mode, owner_ids)
-        make_parents(context, path)
-        _make_directory(context, path, mode)
-        set_permissions(real_path, mode, owner_ids)
-    except OSError as error:
-        raise build_write_failure(path, error) from error
-    return True
+@frozen_dataclass
+class MakeDirectory(Step):
+    """Create a directory, or correct its mode and owner."""
+
+    path: str
+    mode: int = 0o755
+    owner: str = "root:root"
+    as_it_is: bool = False
+    """Whether an existing one keeps its mode and owner."""
+
+    def apply(self, context: StepContext) -> bool:
+        owner_ids = context.node.resolve_owner(self.owner)
+        real_path = context.node.locate(self.path)
+        try:
+            status = _read_status(real_path)
+            if status is not None:
+                if not stat.S_ISDIR(status.st_mode):
+                    raise Failure(f"{self.path} exists but is not a directory; move it elsewhere, then run this again")
+                return not self.as_it_is and _correct_permissions(context, self.path, real_path, self.mode, owner_ids)
+            make_parents(context, self.path)
+            _make_directory(context, self.path, self.mode)
+            set_permissions(real_path, self.mode, owner_ids)
+        except OSError as error:
+            raise build_write_failure(self.path, error) from error
+        return True
 
 
-def ensure_link(context: StepContext, step: dict[str, Any]) -> bool:
-    """Create or replace the step's symbolic link, and return whether anything has changed. Raises Failure if a directory is
-    in its place."""
-    path = step["path"]
-    target = step["target"]
-    real_path = context.node.locate(path)
-    try:
-        status = _read_status(real_path)
-        if status is not None and stat.S_ISLNK(status.st_mode) and os.fspath(real_path.readlink()) == target:
-            return False
-        if status is not None and stat.S_ISDIR(status.st_mode):
-            raise Failure(f"{path} is a directory, expected a link; move it elsewhere, then run this again")
-        make_parents(context, path)
-        context.manifest.record_original(path)
-        put_link(real_path, target)
-    except OSError as error:
-        raise build_write_failure(path, error) from error
-    note_if_unit_file(context, path)
-    return True
+@frozen_dataclass
+class MakeLink(Step):
+    """Create a symbolic link, or replace it atomically. Fails if a directory is in its place."""
+
+    path: str
+    target: str
+
+    def apply(self, context: StepContext) -> bool:
+        real_path = context.node.locate(self.path)
+        try:
+            status = _read_status(real_path)
+            if status is not None and stat.S_ISLNK(status.st_mode) and os.fspath(real_path.readlink()) == self.target:
+                return False
+            if status is not None and stat.S_ISDIR(status.st_mode):
+                raise Failure(f"{self.path} is a directory, expected a link; move it elsewhere, then run this again")
+            make_parents(context, self.path)
+            context.manifest.record_original(self.path)
+            put_link(real_path, self.target)
+        except OSError as error:
+            raise build_write_failure(self.path, error) from error
+        note_if_unit_file(context, self.path)
+        return True
 
 
 def make_parents(context: StepContext, path: str) -> None:

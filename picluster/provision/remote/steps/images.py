@@ -11,15 +11,16 @@ longer counts as one that can run the service.
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import json
 import os
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.node_stores import Fate
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
@@ -28,6 +29,7 @@ from picluster.provision.remote.manifest import Entry, ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link
 from picluster.provision.remote.steps.stores import delete_owned
+from picluster.provision.steps import Blob, Step
 
 LINKS = "images"
 REHEARSAL = "picluster-rehearsal"
@@ -38,38 +40,57 @@ MEDIA_TYPE = "application/vnd.oci.image"
 STORE = "{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images"
 
 
-def load_image(context: StepContext, step: dict[str, Any]) -> bool:
-    """Load the step's image into Podman unless it is there, tag it, and link its service to it. Always returns True. Raises
-    Failure if Podman refuses the image."""
-    node = context.node
-    image_id = str(step["number"])
-    name = str(step["reference"]).partition("@")[0]
-    try:
-        links = [ensure_state_directory(node, LINKS) / str(step["service"])]
-        if context.loaded_images.get(name) != image_id or not Path(context.image_store, image_id).exists():
-            links += _store_image(context, step, name)
-            context.loaded_images[name] = image_id
-        for link in links:
-            put_link(link, f"{context.image_store}/{image_id}")
-    except OSError as error:
-        raise build_write_failure(str(node.state_path("image")), error) from error
-    return True
+@frozen_dataclass
+class LoadImage(Step):
+    """Load a container image into Podman unless it is there, tag it, and link `service` to it, which makes it stay."""
+
+    service: str
+    reference: str
+    number: str
+    """The image's ID, which is the hexadecimal SHA-256 of its configuration."""
+    manifest: bytes = field(repr=False)
+    parts: tuple[Blob, ...]
+    """The image's configuration and layers."""
+
+    @property
+    def blobs(self) -> tuple[Blob, ...]:
+        return self.parts
+
+    def clean_up(self, context: StepContext) -> None:
+        """The blobs stay until now, since images share layers."""
+        for part in self.parts:
+            context.node.state_path(f"blobs/{part.digest}").unlink(missing_ok=True)
+
+    def apply(self, context: StepContext) -> bool:
+        node = context.node
+        image_id = self.number
+        name = self.reference.partition("@")[0]
+        try:
+            links = [ensure_state_directory(node, LINKS) / self.service]
+            if context.loaded_images.get(name) != image_id or not Path(context.image_store, image_id).exists():
+                links += _store_image(context, self, name)
+                context.loaded_images[name] = image_id
+            for link in links:
+                put_link(link, f"{context.image_store}/{image_id}")
+        except OSError as error:
+            raise build_write_failure(str(node.state_path("image")), error) from error
+        return True
 
 
-def _store_image(context: StepContext, step: dict[str, Any], name: str) -> list[Path]:
+def _store_image(context: StepContext, step: LoadImage, name: str) -> list[Path]:
     """Return when the image is on the card under this name, with the links of other services that have to be restored."""
     node = context.node
-    image_id = str(step["number"])
+    image_id = step.number
     links = []
     discard_unfinished_load(context)
     if not _has_image(context, image_id):
-        blobs = _find_received_blobs(context, [str(part["digest"]) for part in step["parts"]])
+        blobs = _find_received_blobs(context, [part.digest for part in step.parts])
         context.manifest.add({"kind": "image", "name": image_id})
         links = _remove_links_to(context, image_id)
         note = {"image": image_id, "layers": list(read_image_layers(node))}
         put_file(node.locate(LOADING), json.dumps(note).encode(), 0o600)
         context.wait("unpacking the image")
-        _pull_image(context, base64.b64decode(step["manifest"]), blobs)
+        _pull_image(context, step.manifest, blobs)
     node.commands.run("podman", "tag", image_id, name)
     if not context.image_store:
         [context.image_store] = node.commands.run("podman", "info", "--format", STORE)
@@ -128,27 +149,25 @@ def _remove_unused_layers(context: StepContext, stack: Sequence[Mapping[str, Any
     context.node.commands.run("podman", "image", "rm", "--no-prune", image_id)
 
 
-def delete_image_blobs(context: StepContext, steps: Iterable[dict[str, Any]]) -> None:
-    """Delete the received blobs of the images among these steps. Call this after all steps, since images share layers."""
-    for step in steps:
-        for part in step["parts"] if step["do"] == "image" else ():
-            context.node.state_path(f"blobs/{part['digest']}").unlink(missing_ok=True)
+@frozen_dataclass
+class RemoveImages(Step):
+    """Remove the images that picluster has loaded and no service links to."""
 
+    service: str = ""
+    """A service that left the inventory, whose container and copies of files are removed first."""
 
-def remove_images(context: StepContext, step: dict[str, Any]) -> bool:
-    """Remove the images that picluster has loaded and no service links to, and return whether any was removed. If the step
-    names a service, its container and the copies of its files are removed first."""
-    links = context.node.state_path(LINKS)
-    if service := str(step["service"] or ""):
-        delete_owned(context.node, [Fate.COPY], "container", service)
-        # A service that was killed leaves its container behind, and so does a power cut.
-        context.node.commands.ask("podman", "rm", "--force", "--ignore", service)
-    used_ids = {link.readlink().name for link in _list_directory(links)}
-    unused_entries = [
-        entry for entry in context.manifest.entries if entry["kind"] == "image" and entry["name"] not in used_ids
-    ]
-    removed = [remove_image(context, entry) for entry in unused_entries]
-    return any(removed)
+    def apply(self, context: StepContext) -> bool:
+        links = context.node.state_path(LINKS)
+        if service := self.service:
+            delete_owned(context.node, [Fate.COPY], "container", service)
+            # A service that was killed leaves its container behind, and so does a power cut.
+            context.node.commands.ask("podman", "rm", "--force", "--ignore", service)
+        used_ids = {link.readlink().name for link in _list_directory(links)}
+        unused_entries = [
+            entry for entry in context.manifest.entries if entry["kind"] == "image" and entry["name"] not in used_ids
+        ]
+        removed = [remove_image(context, entry) for entry in unused_entries]
+        return any(removed)
 
 
 def remove_image(context: StepContext, entry: Entry) -> bool:

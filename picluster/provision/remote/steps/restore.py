@@ -11,6 +11,7 @@ import stat
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import build_write_failure
 from picluster.provision.remote.manifest import Entry
@@ -22,6 +23,7 @@ from picluster.provision.remote.steps.files import (
     put_link,
     set_permissions,
 )
+from picluster.provision.steps import Step
 
 WHOLLY_OURS = (
     "/var/lib/picluster-history",
@@ -33,20 +35,30 @@ WHOLLY_OURS = (
 """Directories that are removed with their content."""
 
 
-def restore_step_path(context: StepContext, step: dict[str, Any]) -> bool:
-    """Put back what was at the step's path before picluster changed it, and return whether anything has changed. A path that
-    we never changed stays. Directories that we made for the file are removed if they are empty."""
-    path = str(step["path"])
-    entry = next((entry for entry in context.manifest.entries if (entry["kind"], entry["name"]) == ("path", path)), None)
-    if entry is None:
-        return False
-    changed = restore_path(context, entry)
-    for parent in map(str, PurePosixPath(path).parents):
-        real_path = context.node.locate(parent)
-        if not context.manifest.was_created_by_us("path", parent) or not real_path.is_dir() or any(real_path.iterdir()):
-            break
-        _remove_created_path(context, real_path, parent)
-    return changed
+@frozen_dataclass
+class Restore(Step):
+    """Put back what was at a path before picluster changed it. A path that we never changed stays. Directories that we made
+    for the file are removed if they are empty."""
+
+    path: str
+
+    @property
+    def emptied_paths(self) -> tuple[str, ...]:
+        return (self.path,)
+
+    def apply(self, context: StepContext) -> bool:
+        entry = next(
+            (entry for entry in context.manifest.entries if (entry["kind"], entry["name"]) == ("path", self.path)), None
+        )
+        if entry is None:
+            return False
+        changed = restore_path(context, entry)
+        for parent in map(str, PurePosixPath(self.path).parents):
+            real_path = context.node.locate(parent)
+            if not context.manifest.was_created_by_us("path", parent) or not real_path.is_dir() or any(real_path.iterdir()):
+                break
+            _remove_created_path(context, real_path, parent)
+        return changed
 
 
 def restore_path(context: StepContext, entry: Entry) -> bool:

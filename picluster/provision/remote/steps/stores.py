@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import fcntl
 import glob
 import shutil
 from collections.abc import Collection
 from pathlib import Path
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.node_stores import BUILD_CACHE, OWNER, STORES, Fate
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
+from picluster.provision.steps import Step
 
 BUILD_LOCK = "/run/picluster-build.lock"
 UNFINISHED = "unfinished"
@@ -22,7 +22,7 @@ UNFINISHED = "unfinished"
 
 def find_paths(node: Node, pattern: str) -> list[Path]:
     root = glob.escape(str(node.locate("/")).rstrip("/"))
-    return sorted(map(Path, glob.glob(root + OWNER.sub("*", pattern))))  # noqa: PTH207  Path.glob of 3.9 ignores a last slash
+    return sorted(map(Path, glob.glob(root + OWNER.sub("*", pattern))))  # noqa: PTH207  Path.glob also matches hidden names
 
 
 def delete_owned(node: Node, fates: Collection[Fate], kind: str, name: str) -> None:
@@ -32,12 +32,19 @@ def delete_owned(node: Node, fates: Collection[Fate], kind: str, name: str) -> N
             _delete(node, pattern)
 
 
-def delete_stores(context: StepContext, step: dict[str, Any]) -> bool:
-    """Empty the stores that have the step's `patterns`, and tell whether they had anything."""
-    return sum(_delete(context.node, pattern) for pattern in step["patterns"]) > 0
+@frozen_dataclass
+class DeleteStores(Step):
+    """Delete all that is in these stores."""
+
+    patterns: tuple[str, ...]
+
+    def apply(self, context: StepContext) -> bool:
+        return sum(_delete(context.node, pattern) for pattern in self.patterns) > 0
 
 
 def _delete(node: Node, pattern: str) -> bool:
+    import fcntl  # noqa: PLC0415  Windows lacks it
+
     paths = find_paths(node, pattern)
     for path in paths:
         if pattern == BUILD_CACHE:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import os
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.accounts import remember_accounts
 from picluster.provision.remote.steps.files import put_file, write_content
 from picluster.provision.remote.steps.kernel import read_sysctl, write_sysctl
+from picluster.provision.steps import Step
 
 HOST_NAME = "/etc/hostname"
 HOSTS = "/etc/hosts"
@@ -21,67 +22,85 @@ FILES_CHANGED_BY_COMMAND = {"locale-gen": ("/usr/lib/locale/locale-archive",)}
 """Files that a command changes: they are kept before it runs."""
 
 
-def change_host_name(context: StepContext, step: dict[str, Any]) -> bool:
-    """Set the host name in /etc/hosts, /etc/hostname and the kernel, and return whether anything has changed. /etc/hosts
-    comes first, since sudo looks up the kernel's host name there.
+@frozen_dataclass
+class SetHostName(Step):
+    """Set the line of 127.0.1.1 in /etc/hosts, /etc/hostname and the running kernel's name together: if they differ, every
+    sudo waits for a name server. /etc/hosts comes first, since sudo looks up the kernel's name there."""
 
-    `step` has the new `name`. The kernel's old name is recorded in the manifest if it differs.
-    """
-    name = str(step["name"])
-    node = context.node
-    current_name = node.read_text(KERNELS_NAME)
-    owner = f"{os.geteuid()}:{os.getegid()}"
-    changed = write_content(context, HOSTS, _update_hosts_text(node.read_text(HOSTS), name).encode(), 0o644, owner)
-    changed |= write_content(context, HOST_NAME, f"{name}\n".encode(), 0o644, owner)
-    if current_name != name:
-        context.manifest.add({"kind": "host_name", "name": KERNELS_NAME, "value": current_name})
-        node.commands.run("hostname", name)
-    return changed or current_name != name
+    name: str
 
-
-def change_sysctl(context: StepContext, step: dict[str, Any]) -> bool:
-    """Change a setting of the running kernel, after recording its old value. Returns whether it differed. Raises Failure if
-    the kernel has no such setting, or refuses the value.
-
-    `step` has the setting's `name` and its new `value`. The old value goes into the manifest.
-    """
-    name = str(step["name"])
-    value = str(step["value"])
-    current_value = read_sysctl(context.node, name)
-    if current_value is None:
-        raise Failure(f"the kernel of this node has no setting {name}; a module may be missing")
-    if current_value == " ".join(value.split()):
-        return False
-    context.manifest.add({"kind": "sysctl", "name": name, "value": current_value})
-    write_sysctl(context.node, name, value)
-    return True
+    def apply(self, context: StepContext) -> bool:
+        node = context.node
+        current_name = node.read_text(KERNELS_NAME)
+        owner = f"{os.geteuid()}:{os.getegid()}"
+        changed = write_content(context, HOSTS, _update_hosts_text(node.read_text(HOSTS), self.name).encode(), 0o644, owner)
+        changed |= write_content(context, HOST_NAME, f"{self.name}\n".encode(), 0o644, owner)
+        if current_name != self.name:
+            context.manifest.add({"kind": "host_name", "name": KERNELS_NAME, "value": current_name})
+            node.commands.run("hostname", self.name)
+        return changed or current_name != self.name
 
 
-def write_stamp(context: StepContext, step: dict[str, Any]) -> bool:
-    """Store the step's value in the stamp file of its name, and return whether the value has changed."""
-    name = str(step["name"])
-    value = str(step["value"])
-    if "/" in name or name.startswith("."):
-        raise Failure(f"{name!r} is not a valid stamp name")
-    try:
-        path = ensure_state_directory(context.node, "stamps") / name
-        if path.exists() and path.read_bytes() == value.encode():
+@frozen_dataclass
+class SetSysctl(Step):
+    """Change a setting of the running kernel. The file that keeps it after a reboot is a `Write`."""
+
+    name: str
+    value: str
+
+    def apply(self, context: StepContext) -> bool:
+        current_value = read_sysctl(context.node, self.name)
+        if current_value is None:
+            raise Failure(f"the kernel of this node has no setting {self.name}; a module may be missing")
+        if current_value == " ".join(self.value.split()):
             return False
-        put_file(path, value.encode(), 0o600)
-    except OSError as error:
-        raise build_write_failure(f"the stamp {name}", error) from error
-    return True
+        context.manifest.add({"kind": "sysctl", "name": self.name, "value": current_value})
+        write_sysctl(context.node, self.name, self.value)
+        return True
 
 
-def run_step_command(context: StepContext, step: dict[str, Any]) -> bool:
-    """Run the step's command, after recording the accounts and files that it is known to change. Always returns True, since
-    only the command knows whether it has changed anything."""
-    command = [str(argument) for argument in step["words"]]
-    remember_accounts(context, command)
-    for path in FILES_CHANGED_BY_COMMAND.get(command[0].rpartition("/")[2], ()):
-        context.manifest.record_original(path)
-    context.node.commands.run(*command, emit=context.emit)
-    return True
+@frozen_dataclass
+class WriteStamp(Step):
+    """Record that an effect took place, such as a reload: the last step of a change that requires one."""
+
+    name: str
+    value: str
+
+    @property
+    def may_touch_folders(self) -> bool:
+        return False
+
+    def apply(self, context: StepContext) -> bool:
+        if "/" in self.name or self.name.startswith("."):
+            raise Failure(f"{self.name!r} is not a valid stamp name")
+        try:
+            path = ensure_state_directory(context.node, "stamps") / self.name
+            if path.exists() and path.read_bytes() == self.value.encode():
+                return False
+            put_file(path, self.value.encode(), 0o600)
+        except OSError as error:
+            raise build_write_failure(f"the stamp {self.name}", error) from error
+        return True
+
+
+@frozen_dataclass
+class Run(Step):
+    """Run a command without a shell. Repeating the command must do no harm."""
+
+    words: tuple[str, ...]
+
+    def __init__(self, *command: str, words: tuple[str, ...] = ()) -> None:
+        """`words` is for the codec, which passes fields by name."""
+        object.__setattr__(self, "words", command or words)
+
+    def apply(self, context: StepContext) -> bool:
+        """Always counts as a change, since only the command knows better."""
+        command = self.words
+        remember_accounts(context, command)
+        for path in FILES_CHANGED_BY_COMMAND.get(command[0].rpartition("/")[2], ()):
+            context.manifest.record_original(path)
+        context.node.commands.run(*command, emit=context.emit)
+        return True
 
 
 def _update_hosts_text(text: str, name: str) -> str:

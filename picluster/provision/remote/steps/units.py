@@ -9,16 +9,15 @@ and a new unit of picluster needs none, since systemd loads it when it is first 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.replicator import REPLICATOR, reload_replicator
-
-if TYPE_CHECKING:  # not needed at run time
-    from picluster.provision.remote.step_context import StepContext
-
+from picluster.provision.remote.step_context import StepContext
+from picluster.provision.steps import Step
 
 PROPERTIES = "--property=LoadState,UnitFileState,ActiveState,NeedDaemonReload"
 ENABLED = {"enabled", "static", "indirect", "generated", "alias"}
@@ -36,44 +35,58 @@ def query_units(node: Node, names: Iterable[str]) -> dict[str, dict[str, str]]:
     if output is None:
         return {}
     blocks = [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
-    return {name: {**UNKNOWN, **block} for name, block in zip(units, blocks)}  # noqa: B905  strict= came with Python 3.10
+    return {name: {**UNKNOWN, **block} for name, block in zip(units, blocks, strict=False)}
 
 
-def change_unit(context: StepContext, step: dict[str, Any]) -> bool:
-    """Enable, disable, start, restart, reload or stop a unit as the step asks, and return whether anything was done. Its
-    original state is recorded first."""
-    name = str(step["name"])
-    enabled = step["enabled"]
-    state = str(step["state"])
-    properties, was_reloaded = _query_fresh_unit(context, name)
-    verbs = [*_choose_enable_verbs(properties, enabled), *_choose_state_verbs(properties, state)]
-    if verbs:
-        context.manifest.remember_unit(name, properties)
-    for verb in verbs:
-        if name == REPLICATOR and verb == "reload-or-restart":
-            reload_replicator(context.node)
-        else:
-            _run_systemctl(context, verb, name)
-    return was_reloaded or bool(verbs)
+@frozen_dataclass
+class ChangeUnit(Step):
+    """Enable, disable, start, restart, reload or stop a systemd unit. Its original state is recorded first."""
+
+    name: str
+    enabled: bool | None = None
+    """Whether the unit starts at boot. None leaves that as it is."""
+    state: str = ""
+    """The wanted state: `started`, `restarted`, `reloaded` or `stopped`. An empty string leaves the unit as it is."""
+
+    @property
+    def may_touch_folders(self) -> bool:
+        return self.state != "reloaded"
+
+    def apply(self, context: StepContext) -> bool:
+        properties, was_reloaded = _query_fresh_unit(context, self.name)
+        verbs = [*_choose_enable_verbs(properties, self.enabled), *_choose_state_verbs(properties, self.state)]
+        if verbs:
+            context.manifest.remember_unit(self.name, properties)
+        for verb in verbs:
+            if self.name == REPLICATOR and verb == "reload-or-restart":
+                reload_replicator(context.node)
+            else:
+                _run_systemctl(context, verb, self.name)
+        return was_reloaded or bool(verbs)
 
 
-def refresh_unit(context: StepContext, step: dict[str, Any]) -> bool:
-    """Have systemd read the files of a unit that the executor controls, and restart, reload or stop it if it runs.
+@frozen_dataclass
+class RefreshUnit(Step):
+    """Have systemd read the files of a unit that the executor starts and stops. If the unit runs, it is `restarted`,
+    `reloaded` or `stopped`. It is never started here, and `reset` leaves it stopped. Fails if systemd cannot load it."""
 
-    The unit is never started here, and `reset` leaves it stopped. Returns whether anything was done. Raises Failure if
-    systemd cannot load the unit. `step` has the unit's `name` and the wanted `state`, such as `restarted`.
-    """
-    name = str(step["name"])
-    state = str(step["state"])
-    properties, was_reloaded = _query_fresh_unit(context, name)
-    if properties["LoadState"] != "loaded":
-        fix = f"Run: systemctl status {name}. Check the unit and its packages in the inventory"
-        raise Failure(f"systemd cannot load the unit {name} ({properties['LoadState']}). {fix}")
-    context.manifest.remember_unit(name, {**properties, "ActiveState": "inactive"})
-    verbs = _choose_state_verbs(properties, state) if properties["ActiveState"] not in STOPPED else []
-    for verb in verbs:
-        _run_systemctl(context, verb, name)
-    return was_reloaded or bool(verbs)
+    name: str
+    state: str = ""
+
+    @property
+    def may_touch_folders(self) -> bool:
+        return self.state != "reloaded"
+
+    def apply(self, context: StepContext) -> bool:
+        properties, was_reloaded = _query_fresh_unit(context, self.name)
+        if properties["LoadState"] != "loaded":
+            fix = f"Run: systemctl status {self.name}. Check the unit and its packages in the inventory"
+            raise Failure(f"systemd cannot load the unit {self.name} ({properties['LoadState']}). {fix}")
+        context.manifest.remember_unit(self.name, {**properties, "ActiveState": "inactive"})
+        verbs = _choose_state_verbs(properties, self.state) if properties["ActiveState"] not in STOPPED else []
+        for verb in verbs:
+            _run_systemctl(context, verb, self.name)
+        return was_reloaded or bool(verbs)
 
 
 def restore_unit(context: StepContext, entry: dict[str, Any]) -> bool:

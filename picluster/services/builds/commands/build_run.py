@@ -20,7 +20,9 @@ from picluster.provision.node_context import NodeImage
 from picluster.provision.nodes.node_client import LabelledStep, apply_steps, ask_facts
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.steps import InstallPackages, MakeDirectory, Step
+from picluster.provision.remote.steps.apt import InstallPackages
+from picluster.provision.remote.steps.files import MakeDirectory
+from picluster.provision.steps import Step
 from picluster.services.build_source.system.context import read_secrets
 from picluster.services.builds.commands.review import Cause, OutdatedImage, require_features
 from picluster.services.builds.pins import Descriptor, map_layers, read_origin, read_wanted_bases, record_origin

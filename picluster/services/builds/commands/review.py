@@ -17,7 +17,7 @@ from picluster.inventory.images.builds import Build
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Plan
-from picluster.provision.steps import LoadImage
+from picluster.provision.remote.steps.images import LoadImage
 from picluster.services.builds.pins import NEWER_BASES, SOURCE, UNKNOWN_SOURCE, Origin, read_origin, record_origin
 from picluster.services.containers.image import list_node_platforms
 from picluster.services.containers.image_choice import ContainerImages

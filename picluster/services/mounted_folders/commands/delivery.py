@@ -43,7 +43,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool, Value
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Plan, Refusal, TargetKind
-from picluster.provision.steps import LoadImage
+from picluster.provision.remote.steps.images import LoadImage
 from picluster.provision.versions import stamp_name
 from picluster.runtime.rules.seed_listing import Listing, SeedArchive, parse_seed_archive
 from picluster.runtime.rules.seed_merge import MOST_DELETED_BYTES, describe_hidden_files, name_files

@@ -33,6 +33,7 @@ from picluster.provision.remote.places import INVENTORY
 from picluster.provision.remote.replicator import reload_replicator
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link, write_content
+from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
 from picluster.services.migrations import is_older_unit
 from picluster.services.updates.addresses import move_to_present_address
@@ -423,9 +424,7 @@ class UpdateFiles:
             case FileItem(path, bytes(content), mode, owner):
                 write_content(work, path, content, mode, owner)
             case FileItem(path):
-                from picluster.provision.remote.apply import STEP_FUNCTIONS  # noqa: PLC0415  it is slow, and few restarts wait for it
-
-                STEP_FUNCTIONS["restore"](work, {"path": path})
+                Restore(path).apply(work)
 
     def _keep_image(self, service: str, target: str) -> None:
         """Protect the service's old image from removal, by a link and a tag of its own.

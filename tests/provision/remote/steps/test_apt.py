@@ -15,9 +15,8 @@ import pytest
 
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import STATE
-from picluster.provision.remote.steps.apt import remove_packages
+from picluster.provision.remote.steps.apt import InstallPackages, remove_packages
 from picluster.provision.remote.steps.dpkg import DpkgRecords, describe_dpkg_lock_holder
-from picluster.provision.steps import InstallPackages
 from tests.provision.remote.stage import Pretended
 
 pytestmark = pytest.mark.slow

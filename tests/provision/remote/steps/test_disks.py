@@ -17,8 +17,7 @@ from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.disks import describe_disk_content, explain_format_refusal, format_disk
-from picluster.provision.steps import FormatDisk, encode_step
+from picluster.provision.remote.steps.disks import FormatDisk, describe_disk_content, explain_format_refusal
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.file_systems import mounts
 from tests.loops import MISSING, loop_device, write_lsblk
@@ -94,7 +93,7 @@ def look(node):
 
 
 def do(node, content, serial=""):
-    return format_disk(StepContext(node), encode_step(FormatDisk(serial or SERIAL, content)))
+    return FormatDisk(serial or SERIAL, content).apply(StepContext(node))
 
 
 @real

@@ -12,8 +12,9 @@ import pytest
 from picluster.provision.remote.card.damage import is_environment_whole
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import STATE
-from picluster.provision.remote.steps.environment import locate_build_directory
-from picluster.provision.steps import Blob, MakeEnvironment, Remove
+from picluster.provision.remote.steps.environment import MakeEnvironment, locate_build_directory
+from picluster.provision.remote.steps.files import Remove
+from picluster.provision.steps import Blob
 from tests.machines.cards.damage import DAMAGES
 from tests.provision.remote.stage import Pretended, make_wheel
 

@@ -5,10 +5,9 @@ import pytest
 from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.steps.apt import remove_packages, repair_dpkg
+from picluster.provision.remote.steps.apt import InstallPackages, remove_packages, repair_dpkg
 from picluster.provision.remote.steps.dpkg import list_packages_to_reinstall
-from picluster.provision.remote.steps.units import reload_units, restore_unit
-from picluster.provision.steps import ChangeUnit, InstallPackages
+from picluster.provision.remote.steps.units import ChangeUnit, reload_units, restore_unit
 from picluster.volumes.remote.holdings import collect_holdings
 
 UNIT = {"name": "app.service", "active": "inactive", "enabled": "disabled", "there": True}

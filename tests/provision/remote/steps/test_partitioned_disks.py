@@ -13,8 +13,7 @@ from picluster.provision.remote.facts import collect_facts
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.disks import format_disk
-from picluster.provision.steps import FormatDisk, encode_step
+from picluster.provision.remote.steps.disks import FormatDisk
 from tests.loops import loop_device, write_lsblk
 
 pytestmark = pytest.mark.needs("root", "btrfs", "mke2fs")
@@ -44,7 +43,7 @@ def look(node):
 
 
 def erase(node, content):
-    return format_disk(StepContext(node), encode_step(FormatDisk(SERIAL, content)))
+    return FormatDisk(SERIAL, content).apply(StepContext(node))
 
 
 def test_a_mounted_partition_is_named_and_never_erased(node, disk, tmp_path):

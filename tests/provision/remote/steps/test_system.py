@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import io
-import os
 from pathlib import Path
 
 import pytest
 
-from picluster.provision.remote.apply import serve
+from picluster.provision.remote.apply import change_node
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import IMMUTABLE
 from picluster.provision.remote.node import STATE
-from picluster.provision.remote.protocol import ControllerChannel
-from picluster.provision.steps import ChangeUnit, RefreshUnit, Run, SetHostName, SetSysctl, Stamp, Write, encode_step
+from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.system import Run, SetHostName, SetSysctl, WriteStamp
+from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from tests.provision.remote.stage import OWN, Pretended
 
 HOSTS = "127.0.0.1 localhost\n{}::1 localhost ip6-localhost\n"
@@ -60,10 +59,10 @@ def test_settings_of_the_kernel(node: Pretended) -> None:
 
 
 def test_stamps(node: Pretended) -> None:
-    assert node.do(Stamp("agent", "1"), Stamp("agent", "1"), Stamp("agent", "2")) == [True, False, True]
+    assert node.do(WriteStamp("agent", "1"), WriteStamp("agent", "1"), WriteStamp("agent", "2")) == [True, False, True]
     assert node.at(f"{STATE}/stamps/agent").read_text() == "2"
     with pytest.raises(Failure, match="not a valid stamp name"):
-        node.do(Stamp("../agent", "1"))
+        node.do(WriteStamp("../agent", "1"))
 
 
 def test_a_command_says_what_it_says_and_how_it_ended(node: Pretended) -> None:
@@ -192,12 +191,9 @@ def test_only_steps_that_may_write_into_a_volume_lift_the_guard_of_its_folder(no
     note.touch()
 
     def apply(*steps):
-        reader, writer = os.pipe()
-        with os.fdopen(reader, "rb") as incoming, os.fdopen(writer, "wb", buffering=0) as controller:
-            controller.write(b'{"end": true}\n')
-            serve(ControllerChannel(incoming, io.BytesIO()), node.node(), {"steps": [encode_step(step) for step in steps]})
+        change_node(node.node(), "me", steps, ())
 
-    apply(Stamp("diary", "1"), Write("/etc/diary.conf", b"", owner=OWN))
+    apply(WriteStamp("diary", "1"), Write("/etc/diary.conf", b"", owner=OWN))
     assert note.exists()
     apply(Write("/srv/diary/settings", b"", owner=OWN))
     assert not note.exists()
