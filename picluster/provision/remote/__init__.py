@@ -30,7 +30,6 @@ import functools
 import json
 import zlib
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 __all__ = ["COMMAND", "RequestEncoder", "payload"]
@@ -58,10 +57,6 @@ FIRST_MODULES = (
     "picluster.services.volume_data.remote.volume_file",
     "picluster.volumes.remote.delete_volume",
     "picluster.volumes.remote.holdings",
-    *(
-        ".".join((__name__, *path.relative_to(Path(__file__).parent).with_suffix("").parts))
-        for path in Path(__file__).parent.rglob("[!_]*.py")
-    ),
 )
 
 
