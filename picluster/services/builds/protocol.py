@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import enum
 import hashlib
+import json
 from typing import NamedTuple
 
 from picluster.core.node_stores import BUILD_CACHE
@@ -63,6 +64,10 @@ class BaseImage(NamedTuple):
     manifest: str
 
 
+class SurveyOrder(NamedTuple):
+    image: str
+
+
 class BuildOrder(NamedTuple):
     image: str
     dockerfile: str
@@ -82,3 +87,14 @@ class BuildOrder(NamedTuple):
     """The digests of the uncompressed layers that the controller has."""
     spare_bytes: int
     """The room that has to stay free on the card."""
+
+
+def parse_order(line: bytes) -> SurveyOrder | BuildOrder:
+    """The line has the name of the order's class, and its fields."""
+    name, fields = json.loads(line)
+    if name == SurveyOrder.__name__:
+        return SurveyOrder(*fields)
+    order = BuildOrder(*fields)
+    return order._replace(
+        bases=[BaseImage(*base) for base in order.bases], entries=[ContextEntry(*entry) for entry in order.entries]
+    )

@@ -7,17 +7,20 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from picluster.services.mounted_folders.protocol import ImageComparison
 
 from picluster.controller.plan.node_results import add_update_results
 from picluster.controller.plan.report import Report
-from picluster.errors import PiclusterError
+from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.files import read_inventory
+from picluster.provision.nodes.calls import send
 from picluster.provision.plan import Change, NodePlan, Plan
 from picluster.provision.remote.steps.files import Write
 from picluster.runtime.system.mounts import folders
 from picluster.runtime.system.mounts.seeds import apply_seed
 from picluster.services.install.service_files import read_service_files, seed_name
 from picluster.services.mounted_folders.commands.delivery import FolderDelivery
+from picluster.services.mounted_folders.requests import CompareImages
 from picluster.services.mounted_folders.system.image_changes import compare_trees
 from picluster.services.updates.rollout import UpdateOutcome
 from tests.apps.compose.folder import HOME
@@ -128,7 +131,7 @@ def test_an_edit_that_does_not_fit_changes_nothing(tmp_path, monkeypatch):
 
     def inspect_a_full_volume(self, *arguments):
         inspect(self, *arguments)
-        self.status = replace(self.status, free_bytes=1_000_000)
+        self.status = self.status._replace(free_bytes=1_000_000)
 
     monkeypatch.setattr(type(folder), "inspect", inspect_a_full_volume)
     with pytest.raises(PiclusterError, match=r"nothing was done.* needs 2\.1 MB, but its volume only has room for 1"):
@@ -148,3 +151,14 @@ def test_only_changes_of_an_image_that_a_mount_hides_are_named(tmp_path):
         "/app/new",
         "/app/lib/a",
     ]
+
+
+def test_the_program_that_is_sent_compares_two_images_or_says_why_it_cannot(tmp_path, monkeypatch):
+    podman = f'#!/bin/sh\ncd "{tmp_path}/$3" && pwd\n'.encode()
+    write(tmp_path, {"old/app/main": b"1", "new/app/main": b"2", "source/main": b"1", "bin/podman": podman})
+    (tmp_path / "bin/podman").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=os.pathsep)
+    order = ImageComparison("old", "new", {"/app": str(tmp_path / "source")})
+    assert send(Node(), CompareImages(order)) == ["/app/main"]
+    with pytest.raises(ProvisionError, match="missing"):
+        send(Node(), CompareImages(order._replace(old_image="missing")))

@@ -27,7 +27,7 @@ from picluster.services.build_source.source import EntryKind, Source
 from picluster.services.build_source.system.context import read_content
 from picluster.services.build_source.translation import Base, Translation, translate_dockerfile
 from picluster.services.builds.pins import Descriptor, Origin, format_manifest
-from picluster.services.builds.protocol import BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
+from picluster.services.builds.protocol import BaseImage, BuildError, BuildOrder, ContextEntry, SurveyOrder, Trouble
 from picluster.services.builds.requests import SendBuildOrder
 from picluster.services.containers.image import Reference
 from picluster.services.system.image_archives import store_blob
@@ -110,7 +110,7 @@ def _send_order(shell: Shell, request: SendBuildOrder, last_kind: str, take: Cal
 
 def survey_workshop(shell: Shell, image: str) -> WorkshopSurvey:
     answers: list[dict[str, Any]] = []
-    _send_order(shell, SendBuildOrder({"do": "survey", "image": image}), "survey", answers.append)
+    _send_order(shell, SendBuildOrder(SurveyOrder(image)), "survey", answers.append)
     files = {answer["path"]: answer["digest"] for answer in answers if answer["kind"] == "file"}
     stored = {answer["digest"] for answer in answers if answer["kind"] == "stored"}
     return WorkshopSurvey(answers[-1]["memory_bytes"], answers[-1]["has_built"], files, stored)
@@ -158,7 +158,7 @@ def build_on_node(
         output = _Output(translation, say)
         receiver = _ImageReceiver(scratch, cache, output.add, _Progress("received", show))
         try:
-            _send_order(shell, SendBuildOrder({"do": "build", **order._asdict()}, read_data()), "built", receiver.take)
+            _send_order(shell, SendBuildOrder(order, read_data()), "built", receiver.take)
         except BuildError as error:
             if error.trouble is not Trouble.PODMAN or str(error) or not output.line:
                 raise

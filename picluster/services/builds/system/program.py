@@ -15,10 +15,17 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from picluster.provision.remote.steps.images import VERSION
-from picluster.services.builds.protocol import EMPTY_CONTEXT, BaseImage, BuildError, BuildOrder, ContextEntry, Trouble
+from picluster.services.builds.protocol import (
+    EMPTY_CONTEXT,
+    BaseImage,
+    BuildError,
+    BuildOrder,
+    SurveyOrder,
+    Trouble,
+    parse_order,
+)
 from picluster.services.builds.system.limits import list_inherited_limits, read_free_memory, read_free_room
 from picluster.services.builds.system.workshop import Workshop, hash_files, update_copy
 from picluster.services.card.system.stored_layers import name_image_file, read_layer_archive
@@ -82,26 +89,19 @@ def main(arguments: Sequence[str]) -> int:
         signal.signal(number, lambda _number, _frame: controller.has_gone.set())
     root = Path(arguments[0])
     workshop = Workshop(root)
-    order = json.loads(sys.stdin.buffer.readline())
+    order = parse_order(sys.stdin.buffer.readline())
     try:
         with workshop.lock():
-            if order.pop("do") == "survey":
-                _survey(controller, workshop, root, order["image"])
+            if isinstance(order, SurveyOrder):
+                _survey(controller, workshop, root, order.image)
             else:
-                Build(controller, workshop, _parse_order(order)).run()
+                Build(controller, workshop, order).run()
     except BuildError as error:
         controller.send("failed", trouble=error.trouble.value, text=str(error))
     except (OSError, ValueError, LookupError, EOFError, zlib.error) as error:
         is_full = isinstance(error, OSError) and error.errno == errno.ENOSPC
         controller.send("failed", trouble=(Trouble.ROOM if is_full else Trouble.NODE).value, text=str(error))
     return 0
-
-
-def _parse_order(fields: dict[str, Any]) -> BuildOrder:
-    order = BuildOrder(**fields)
-    return order._replace(
-        bases=[BaseImage(*base) for base in order.bases], entries=[ContextEntry(*entry) for entry in order.entries]
-    )
 
 
 def _survey(controller: Controller, workshop: Workshop, root: Path, image: str) -> None:

@@ -50,7 +50,8 @@ from picluster.runtime.rules.seed_merge import MOST_DELETED_BYTES, describe_hidd
 from picluster.services.commands.data_swap import bring_address_to_volume, open_volume
 from picluster.services.containers.install import find_installed_image_id
 from picluster.services.install.service_files import list_seed_sources, seed_name
-from picluster.services.mounted_folders.requests import CompareImages, FolderStatus, InspectFolder, UploadFolder
+from picluster.services.mounted_folders.protocol import FolderOrder, FolderStatus, ImageComparison
+from picluster.services.mounted_folders.requests import CompareImages, SendFolderOrder
 from picluster.services.mounted_folders.system.source import SeedSource
 from picluster.services.orders.control import change_service_state
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
@@ -96,7 +97,11 @@ class _Folder:
         return self._listing if self._listing.compute_id() == self.archive.listing_id else None
 
     def inspect(self, shell: Shell, listing: Listing | None = None) -> None:
-        self.status = send(shell, InspectFolder(self.volume, self.seed, self.archive_digest, listing))
+        self.status = send(shell, SendFolderOrder(self._build_order(listing, None)))
+
+    def _build_order(self, listing: Listing | None, upload: list[tuple[str, float]] | None) -> FolderOrder:
+        volume, seed, text = self.volume, self.seed, listing.serialize().decode() if listing else ""
+        return FolderOrder(volume.path, volume.is_copied, seed.path, seed.archive, self.archive_digest, text, upload)
 
     def compare(self, shell: Shell) -> None:
         """A listing can be large, so it is only sent if the folder lacks its version."""
@@ -127,7 +132,7 @@ class _Folder:
         pieces = (piece for path in paths for piece in self.source.read_file(path, listing.entries[path]))
         contents = CopyProgress(needed_bytes).count_pieces(pieces)
         with show_step(f"copying {self.title} ({format_size(needed_bytes)})"):
-            self.status = send(shell, UploadFolder(self.volume, self.seed, self.archive_digest, listing, files, contents))
+            self.status = send(shell, SendFolderOrder(self._build_order(listing, files), contents))
         self.is_sent = True
 
     def describe(self, *, is_new: bool) -> Iterator[str]:
@@ -178,7 +183,8 @@ class FolderDelivery:
             except PiclusterError as error:
                 problem = f"{folder.title} cannot be compared with its files on {folder.holder}: {error}"
                 notices += [] if folder.is_edited else [problem]
-                refusals += [Refusal(FILE_CONFLICT, folder.service.app_name, problem, "Run this again")] * folder.is_edited
+                if folder.is_edited:
+                    refusals.append(Refusal(FILE_CONFLICT, folder.service.app_name, problem, "Run this again"))
             refusals += [_refuse_conflicts(folder)] if folder.status.conflicts else []
         return list(dict.fromkeys(notices)), list(dict.fromkeys(refusals))
 
@@ -220,7 +226,7 @@ class FolderDelivery:
                         mounts[mount.target] = mount.source
                 old_image = find_installed_image_id(service.name, facts[node.node])
                 if any(mounts.values()) and old_image not in ("", step.number):
-                    yield service, node.node, CompareImages(old_image, step.number, mounts)
+                    yield service, node.node, CompareImages(ImageComparison(old_image, step.number, mounts))
 
     def send_ahead(self) -> None:
         """Raises PiclusterError, and then no app has changed."""

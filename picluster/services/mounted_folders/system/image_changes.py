@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import filecmp
+import json
 import os
 import stat
-from collections.abc import Iterator, Mapping
+import sys
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from itertools import islice
 
@@ -13,19 +15,27 @@ from picluster.core.portable.processes import run
 from picluster.runtime.places import INSIDE
 from picluster.runtime.rules.seed_listing import DATABASE_LOG, GENERATED, HEAD_BYTES, is_database_file
 from picluster.runtime.system.mounts.folders import find_folder
+from picluster.services.mounted_folders.protocol import ImageComparison
 
 MOST_FOUND = 3
 
 
-def find_hidden_changes(old_image: str, new_image: str, mounts: Mapping[str, str]) -> list[str]:
-    """Return the first few, by their paths in the container. `mounts` has the source of each target; an empty one is not
-    compared. Raises OSError."""
+def main(_arguments: Sequence[str]) -> int:
+    try:
+        print(json.dumps(_find_hidden_changes(ImageComparison(*json.loads(sys.stdin.buffer.readline())))), flush=True)
+    except (OSError, ValueError) as error:
+        print(error, flush=True)
+        return 1
+    return 0
+
+
+def _find_hidden_changes(order: ImageComparison) -> list[str]:
     with ExitStack() as mounted:
         roots = []
-        for image in (old_image, new_image):
+        for image in (order.old_image, order.new_image):
             roots.append(run("podman", "image", "mount", image).strip())
             mounted.callback(run, "podman", "image", "unmount", image)
-        return list(islice(compare_trees(roots[0], roots[1], mounts), MOST_FOUND))
+        return list(islice(compare_trees(roots[0], roots[1], order.mounts), MOST_FOUND))
 
 
 def compare_trees(old_root: str, new_root: str, mounts: Mapping[str, str]) -> Iterator[str]:
