@@ -49,5 +49,4 @@ USUAL_ALLOWANCE_MB = 10
 
 
 def log_path(service: str) -> str:
-    """Return the path of the container's log file on a node."""
     return f"{LOGS}/{service}.log"

@@ -170,8 +170,6 @@ ITEM_TYPES: Mapping[str, Any] = {
 
 
 def replace_in_settings(settings: UnitSettings, replace: Replacement) -> UnitSettings:
-    """Return the settings with other private values."""
-
     def replace_values(option: str, pairs: Sequence[Pair]) -> list[Pair]:
         return [
             Pair(name, value if value is None or name.startswith("picluster.") else replace(f"{option} {name}", [value])[0])

@@ -41,8 +41,6 @@ RESTORING_S = 60.0
 
 @dataclass(slots=True)
 class _CheckState:
-    """The state of one service's health checks."""
-
     service: Service
     run_dir: Path | None
     """Where its answers are marked."""

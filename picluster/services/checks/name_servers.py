@@ -97,7 +97,6 @@ def _list_dns_addresses(evidence: Evidence) -> tuple[str, ...]:
 
 
 def _serves_dns(service: Service) -> bool:
-    """Tell whether the service has a DNS health check, or uses port 53."""
     has_dns_check = service.check is not None and service.check.kind is CheckKind.DNS
     return has_dns_check or any(port.number == DNS_PORT for port in service.ports)
 

@@ -56,7 +56,6 @@ class CopyRequest(CommandRequest[bool]):
     """Whether the container runs. Otherwise the node sets one up with its layer and mounts."""
 
     def command(self) -> str:
-        """Return the shell command that runs the node's side of the copy, with the order as JSON."""
         words = (*PROGRAM, json.dumps(to_plain(self.order)))
         return shlex.join(words if self.is_running else OneOff(self.order.container, words, is_for_files=True).list_words())
 
@@ -71,7 +70,6 @@ class UploadFiles(CopyRequest, UploadRequest[bool]):
     archive: Iterable[bytes]
 
     def pieces(self) -> Iterable[bytes]:
-        """Return the chunks of the tar file, which are sent as the command's input."""
         return self.archive
 
 

@@ -104,7 +104,6 @@ class ExecOptions(ProcessOptions):
 
 
 def run(options: ExecOptions) -> int:
-    """Run `picluster exec`: run the command on this node or over SSH on the node with the container."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     podman_options = options.list_podman_options()
     service = choose_container(inventory, options.service, path)
@@ -133,7 +132,6 @@ def _require_local_container(service: Service) -> None:
 
 
 def build_node_ssh_command(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:
-    """Return the command line of OpenSSH's client that logs in to the node with the cluster's keys."""
     login = NodeConnector(inventory, secrets, Prompts(QuietWatcher([node])))
     target = locate_ssh_target(inventory, node, login.configuration)
     return build_openssh_command(target, login.credentials.key_file, login.trust, login.configuration)

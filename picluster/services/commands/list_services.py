@@ -249,7 +249,6 @@ def _describe_failover_fixes(snapshot: ClusterSnapshot, service: ServiceView) ->
 
 
 def service_to_json(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, object]:
-    """Return the service's state as the JSON object of `picluster services --json`."""
     return {
         "service": service.name,
         "runs": bool(service.runs_on),

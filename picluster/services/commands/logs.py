@@ -125,17 +125,14 @@ class MergedLog:
             yield "No matching lines on the Pis that responded"
 
     def _show_entry(self, node: str, entry: Entry) -> None:
-        """Show one log entry of a node, with its local time and its source."""
         self._show_line(node, f"{_to_local_time(entry.time_s):%b %d %H:%M:%S.%f} {entry.name}: {entry.text}")
 
 
 def _format_date(time_s: float) -> str:
-    """Return a Unix time as local date and time, to the second."""
     return f"{_to_local_time(time_s):%Y-%m-%d %H:%M:%S}"
 
 
 def _to_local_time(time_s: float) -> datetime:
-    """Convert a Unix time to this computer's time zone."""
     return datetime.fromtimestamp(time_s)  # noqa: DTZ006  in the reader's own time zone, as for --since
 
 
@@ -176,7 +173,6 @@ class MergingWatcher(JournalLines):
             self.log.end_past(progress.node)
 
     def show_line(self, node: str, text: str) -> None:
-        """Print one line of a node directly, without passing it through the merged log."""
         super().handle_progress(Progress(node, ProgressKind.OUTPUT, text))
 
 
@@ -262,7 +258,6 @@ def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, n
 
 
 def _stream_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, nodes: Sequence[Node]) -> dict[str, int | None]:
-    """Print the lines of these nodes, and return the exit code of each."""
     watcher.log = MergedLog((node.name for node in nodes), query, watcher.show_line, _show_note)
     outcomes = send_each(cluster.pool, nodes, StreamServiceLog(query))
     for node in nodes:
@@ -312,7 +307,6 @@ def _build_query(units: Sequence[str], selection: LogOptions) -> Query:
 
 
 def _show_note(text: str) -> None:
-    """Show a remark about the log as a message, without control characters."""
     show_message(clean_log_line(text))
 
 

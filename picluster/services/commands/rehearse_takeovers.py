@@ -52,8 +52,6 @@ def run(options: RehearseOptions) -> int:
 
 
 class GetRehearsalLines(SoftwareRequest[Sequence[str]]):
-    """Get what an app has printed last in its rehearsal, from the node's file of records."""
-
     program = ("cat",)
     app: str
 
@@ -62,7 +60,6 @@ class GetRehearsalLines(SoftwareRequest[Sequence[str]]):
         return (RECORDS,)
 
     def read(self, reply: Reply) -> Sequence[str]:
-        """Return the app's last lines of output from the records in the reply; none if the app has no record."""
         record = reply.read(RehearsalRecords).find_record(self.app)
         return record.rehearsal.lines if record else ()
 

@@ -174,7 +174,6 @@ def _ask_for_choice(rollback: Rollback, options: RollbackOptions) -> bool | None
 
 
 def _print_result(ending: UpdateOutcome, *, as_json: bool) -> None:
-    """Print whether the rollback has succeeded, with its notes."""
     message = ending.failure or f"{ending.subject} is back on its earlier version"
     message += "" if ending.failure or ending.is_tried else ", without a trial"
     if as_json:

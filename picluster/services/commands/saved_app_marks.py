@@ -67,5 +67,4 @@ def remove_origins(path: Path, apps: Collection[str]) -> None:
 
 
 def _marks_file_path(path: Path) -> Path:
-    """Return the path of the saved app marks, in the secrets folder of the inventory at `path`."""
     return path.with_suffix(".secrets") / MARKS_FILE

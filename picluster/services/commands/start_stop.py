@@ -81,7 +81,6 @@ def carry_out_order(
 
 
 def _has_reached_state(service: ServiceView, action: str) -> bool:
-    """Return whether the service is stopped after the action "stop", or runs after any other action."""
     return service.stopped if action == "stop" else bool(service.runs_on)
 
 

@@ -52,8 +52,6 @@ DATABASE_WARNING = (
 
 @dataclass(slots=True)
 class ImageUpdates:
-    """The newer images and tags that the registry has for one service."""
-
     service: Service
     image: str
     before: str = ""
@@ -73,12 +71,10 @@ class ImageUpdates:
 
     @property
     def tag(self) -> str:
-        """The tag that the image has in the inventory."""
         return Reference.read(self.image).tag
 
     @property
     def has_moved(self) -> bool:
-        """Whether the tag now names another image than the pinned one."""
         return bool(self.before) and self.before != self.latest
 
     @property
@@ -332,7 +328,6 @@ def _plan_tag_edits(path: Path, finding: ImageUpdates, version: str) -> tuple[di
 
 
 def _images_by_service(inventory: Inventory) -> dict[str, str]:
-    """Return the image reference of each container, by the name of its service."""
     return {service.name: service.container.image for service in inventory.services if service.container}
 
 

@@ -170,5 +170,4 @@ def _split_source(path: str, writable_roots: Sequence[str]) -> MountSource:
 
 
 def _is_in_volume(path: str, service: Service) -> bool:
-    """Return whether the path lies in one of the service's volumes."""
     return any(is_within(path, volume.path) for volume in service.volumes)

@@ -127,12 +127,10 @@ def read_volumes(configuration: bytes) -> tuple[str, ...]:
 
 
 def read_exposed_ports(configuration: bytes) -> list[int]:
-    """Return the TCP ports that an image's configuration declares with EXPOSE, sorted."""
     return list_exposed_tcp_ports(_read_runtime_settings(configuration))
 
 
 def list_exposed_tcp_ports(settings: Mapping[str, Any]) -> list[int]:
-    """Return the exposed TCP ports, sorted, from the settings of an image or of a Docker container."""
     names = map(str, settings["ExposedPorts"]) if isinstance(settings.get("ExposedPorts"), dict) else ()
     return sorted(int(match[1]) for name in names if (match := re.fullmatch(r"([0-9]{1,5})(?:/tcp)?", name)))
 

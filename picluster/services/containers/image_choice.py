@@ -67,9 +67,7 @@ class Registry(Protocol):
     def blob(self, layer: Layer) -> StoredBlob:
         """Return a handle for reading the layer from this machine's cache, once it is fetched."""
 
-    def has(self, digest: str) -> bool:
-        """Return whether the layer with this digest is in this machine's cache."""
-        ...
+    def has(self, digest: str) -> bool: ...
 
     def add(self, content: bytes) -> None:
         """Put a document into this machine's cache."""
@@ -81,8 +79,6 @@ class Registry(Protocol):
 
 @frozen_dataclass
 class InstalledImage:
-    """The image that a service has on a node."""
-
     node: str
     service: str
     number: str
@@ -103,9 +99,7 @@ class ImageHolders(Protocol):
         """Return the images of the other nodes that answer. Each node is asked only once."""
         ...
 
-    def fetch_documents(self, image: InstalledImage) -> tuple[bytes, bytes]:
-        """Return the image's manifest and configuration."""
-        ...
+    def fetch_documents(self, image: InstalledImage) -> tuple[bytes, bytes]: ...
 
     def download(self, image: InstalledImage) -> str:
         """Put the image into this machine's cache, and return the digest of its manifest there."""
@@ -132,7 +126,6 @@ def parse_image_notes(text: str, source: str) -> Notes:
 
 
 def format_image_notes(notes: Notes) -> str:
-    """Return the text of the JSON file that pins each image to a digest."""
     return json.dumps(dict(sorted(notes.items())), indent=2) + "\n"
 
 
@@ -381,8 +374,6 @@ def list_installed_images(inventory: Inventory, node: str, facts: Facts) -> Iter
 
 @dataclass
 class _DownloadProgress:
-    """Reports now and then how far a download is."""
-
     reference: str
     whole: int
     """The bytes that have to be downloaded in all."""

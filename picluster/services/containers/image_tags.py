@@ -21,7 +21,6 @@ def get_image_version(image: str) -> str:
 
 
 def replace_image_version(image: str, version: str) -> str:
-    """Return the image name with `version` in place of its tag and digest."""
     prefix, slash, name_and_tag = image.partition("@")[0].rpartition("/")
     return f"{prefix}{slash}{name_and_tag.partition(':')[0]}:{version}"
 

@@ -42,7 +42,6 @@ class NewerTags:
 
 
 def is_database(image: str) -> bool:
-    """Tell whether the image's name is that of a known database server."""
     return find_related_image(image).role is ImageRole.DATABASE
 
 

@@ -87,7 +87,6 @@ class ContainerImage:
         return f"{self.service} {self.image.digest}"
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        """Yield the change that loads the image on the node, unless the node has exactly this version."""
         file = facts.files.get(image_marker_path(self.service))
         is_damaged = image_link_path(self.service) in facts.damaged
         if file is not None and file.digest == self.image.digest and not is_damaged:
@@ -129,7 +128,6 @@ class DataDirectory:
 
 
 def list_container_packages(container: Container) -> tuple[str, ...]:
-    """Return the Debian packages that a node needs to run this container."""
     return (*PACKAGES, INIT) if container.has_init else PACKAGES
 
 

@@ -61,7 +61,6 @@ def _parse_process_limit(text: str) -> int:
 
 
 def _require_match(pattern: str, text: str) -> str:
-    """Return the text if all of it matches the pattern, and otherwise raise ValueError."""
     if not re.fullmatch(pattern, text):
         raise ValueError("this is not a valid limit")
     return text

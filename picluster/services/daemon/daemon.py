@@ -193,7 +193,6 @@ class Executor:
         return self._lifecycle.is_renewal(request.address, request.tasks)
 
     def _handle_request(self, request: Request) -> Collection[Effect]:
-        """Apply one request of the agent, and return the effects that still have to be carried out."""
         match request:
             case Guard():
                 self._knows_all_services = True

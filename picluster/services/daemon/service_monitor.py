@@ -99,7 +99,6 @@ class ServiceMonitor:
         self._old_pids[task.name] = ""
 
     def forget_failures(self, service: str) -> None:
-        """Forget the service's crashes, its restart history and its refused starts."""
         self.endings[service].forget_crashes()
         self.restarts.pop(service, None)
         self.obstacles[service].dismiss_refusal(self._world.now_ns())

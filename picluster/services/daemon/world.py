@@ -42,8 +42,6 @@ class Systemd(Protocol):
 
 
 class Processes(Protocol):
-    """Access to the processes of services through the kernel, without systemd."""
-
     def pids(self, service: str) -> frozenset[int]:
         """Return the IDs of the service's processes."""
 
@@ -68,8 +66,6 @@ class Freezer(Protocol):
 
 
 class Agent(Protocol):
-    """The executor's connection to the agent of its node."""
-
     def requests(self) -> list[Request]:
         """Return the requests that the agent has sent since the last call, without waiting."""
 
@@ -79,8 +75,6 @@ class Agent(Protocol):
 
 @frozen_dataclass
 class ExecutorDependencies:
-    """The executor's access to the clock, the agent, systemd, processes and the board."""
-
     now_ns: Callable[[], int]
     """Returns CLOCK_BOOTTIME in nanoseconds."""
     agent: Agent

@@ -14,8 +14,6 @@ FIXES = {
 
 @frozen_dataclass
 class CopyOrder:
-    """What a node is to copy into or out of a container."""
-
     container: str
     path: str
     is_upload: bool
@@ -28,8 +26,6 @@ class CopyOrder:
 
 @frozen_dataclass
 class CopySummary:
-    """What a node reports about a copy."""
-
     size_bytes: int = 0
     warning: str = ""
     place: str = ""

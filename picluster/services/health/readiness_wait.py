@@ -44,8 +44,6 @@ JOURNAL_S = 30.0
 
 @frozen_dataclass
 class SilentService:
-    """A service that does not answer."""
-
     service: Service
     text: str
     """A sentence that says what is wrong, and what fixes it."""
@@ -197,7 +195,6 @@ def _lacks_only_a_side_check(view: ServiceView, services: Sequence[Service]) -> 
 
 
 def _has_failed(states: set[ServiceState]) -> bool:
-    """Tell whether a service has failed, and is not just moving or starting again."""
     return any(state.is_trouble for state in states) and states.isdisjoint(CHANGING_STATES)
 
 
@@ -232,12 +229,10 @@ class GetLastLines(CommandRequest[list[str]]):
     unit: str
 
     def command(self) -> str:
-        """Return the shell command that prints the unit's log since the boot."""
         query = Query(LOGS, (self.unit,), SEARCHED_LINES, only_this_boot=True, with_managers=True, with_timers=False)
         return format_reader_command(query)
 
     def read(self, reply: Reply) -> list[str]:
-        """Return the program's last lines from the log that the node printed."""
         return extract_program_lines([clean_log_line(line) for line in reply.lines])
 
 

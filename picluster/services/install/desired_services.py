@@ -87,7 +87,6 @@ UNIT_FILES = "/etc/systemd/"
 
 
 def build_fact_query(inventory: Inventory, node: Node) -> FactsQuery:
-    """Return the query for the facts about a node that decide what its services need, such as images, devices and disks."""
     services = list_planned_services(inventory, node)
     devices = (path for service in services for path in service.devices)
     images = (image_marker_path(service.name) for service in services if service.container)
@@ -104,7 +103,6 @@ def build_fact_query(inventory: Inventory, node: Node) -> FactsQuery:
 
 
 def list_needed_modules(inventory: Inventory, node: Node) -> tuple[str, ...]:
-    """Return the kernel modules that the volumes and links of this node's services need."""
     services = list_planned_services(inventory, node)
     volume_modules = dict.fromkeys(name for service in services for name in list_modules(service))
     return (*volume_modules, *list_link_modules(inventory, services))
@@ -138,7 +136,6 @@ def list_start_conditions(context: NodeContext) -> Iterator[Resource]:
 
 
 def list_service_packages(context: NodeContext) -> tuple[str, ...]:
-    """Return the distribution's packages that the services of this node need, also for their containers and volumes."""
     runnable = NodeServices(context).runnable
     names = [name for service in runnable for name in service.packages if not is_unavailable(name, context.facts)]
     names += [name for service in runnable if service.container for name in list_container_packages(service.container)]
@@ -235,7 +232,6 @@ def list_service_notes(context: NodeContext) -> Iterator[str]:
 
 
 def list_unrunnable_services(context: NodeContext) -> tuple[tuple[str, str], ...]:
-    """Return the name of each service that cannot run on this node, with the reason."""
     lacks = (
         (service.name, find_lack(service, context)) for service in list_planned_services(context.inventory, context.node)
     )

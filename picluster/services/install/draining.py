@@ -40,7 +40,6 @@ def needs_drain_unit(service: Service) -> bool:
 
 
 def drain_path(service: str) -> str:
-    """Return the path of the file of the service's drain unit."""
     return f"/etc/systemd/system/{drain_unit(service)}"
 
 

@@ -62,13 +62,11 @@ class NodeServices:
 
     @cached_property
     def images(self) -> tuple[ContainerImage, ...]:
-        """The resources for the container images of the services that this node can run."""
         images = {service.name: find_image(service, self.context) for service in self.runnable}
         return tuple(ContainerImage(PART, name, image) for name, image in images.items() if isinstance(image, NodeImage))
 
     @cached_property
     def _plain_volumes(self) -> list[Volume]:
-        """The volumes on this node that are plain folders, without copies."""
         return list_uncopied_volumes(self.context.inventory.services, self.context.node.name)
 
     def list_folders(self, service: Service) -> list[Volume]:
@@ -76,7 +74,6 @@ class NodeServices:
         return [volume for volume in self._plain_volumes if volume in service.volumes]
 
     def list_files(self, service: Service) -> tuple[ServiceFile, ...]:
-        """Return the files that are installed on this node for the service."""
         if service.name not in self._files:
             self._files[service.name] = _build_files(self.context, service)
         return self._files[service.name]
@@ -117,7 +114,6 @@ def find_lack(service: Service, context: NodeContext) -> str:
 
 
 def list_modules(service: Service) -> Iterator[str]:
-    """Yield the kernel modules that the service's volumes need."""
     for volume in service.volumes:
         if volume.is_copied:
             yield from ("loop", *(["drbd"] if volume.mirrored else []))

@@ -35,8 +35,6 @@ OWN_PLACES = ("/etc/picluster/", "/opt/picluster", "/var/lib/picluster/", "/etc/
 
 
 class _UnusableFileError(PiclusterError):
-    """A file or secret that the inventory names cannot be given to its service."""
-
     def __init__(self, problem: str, fix: str) -> None:
         super().__init__(f"{problem}. {fix}")
         self.problem = problem

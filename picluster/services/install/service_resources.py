@@ -143,8 +143,6 @@ def get_installed_entries(facts: Facts) -> frozenset[str]:
 
 @frozen_dataclass
 class ServiceFile(TextFile):
-    """A file that a service needs."""
-
     unit: str = ""
     everywhere: bool = False
     """Whether the unit runs on several nodes."""
@@ -188,7 +186,6 @@ class StartCondition(ServiceFile):
     """A drop-in that systemd reads at once. A unit that runs is left alone."""
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        """Yield the change that writes the drop-in and has systemd read it, if the file differs."""
         for change in ServiceFile.plan_changes(self, facts):
             yield replace(change, steps=(*change.steps, *_plan_reload(self.unit, facts)))
 

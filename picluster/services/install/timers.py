@@ -21,7 +21,6 @@ from picluster.services.timers.schedule import parse_schedule
 
 
 def list_timer_resources(context: NodeContext, service: Service) -> Iterator[Resource]:
-    """Yield the files and the running systemd timer for each of the service's scheduled commands."""
     for timed in _list_commands(context, service):
         command, unit, timer = _build_files(timed, context.node.name)
         yield from (command, unit, timer, restarts.Service(PART, timer.unit, (timer,)))
@@ -44,7 +43,6 @@ def _list_commands(context: NodeContext, service: Service) -> Iterator[TimedComm
 
 
 def _build_files(timed: TimedCommand, node: str) -> tuple[ServiceFile, ServiceFile, ServiceFile]:
-    """Return the three files of a scheduled command: its description as JSON, its service unit and its timer unit."""
     unit = name_unit(timed.full_name, "service")
     timer = name_unit(timed.full_name, "timer")
     path = f"{COMMANDS}/{timed.full_name}.json"

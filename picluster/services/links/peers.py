@@ -42,7 +42,6 @@ class MovedPort:
 
     @property
     def numbers(self) -> range:
-        """The range of the port numbers."""
         return range(self.number, self.number + self.count)
 
     def is_open_to(self, caller: Service) -> bool:
@@ -55,7 +54,6 @@ class MovedPort:
 
 
 def get_network(service: Service) -> Network:
-    """Return the network settings of the service's container, or the defaults if it is no container."""
     return service.container.network if service.container else Network()
 
 

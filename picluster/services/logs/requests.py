@@ -33,7 +33,6 @@ class StreamServiceLog(CommandRequest[int]):
     query: Query
 
     def command(self) -> str:
-        """Return the shell command that runs the log reader with the query."""
         return format_reader_command(self.query)
 
     def read(self, reply: Reply) -> int:

@@ -22,13 +22,11 @@ DOMAIN = re.compile(r"[a-z0-9-]{1,63}(?:\.[a-z0-9-]{1,63})*")
 
 
 def is_pihole(service: Service) -> bool:
-    """Tell whether the service is a Pi-hole container, judged by its image or its environment."""
     container = service.container
     return container is not None and bool(PI_HOLE.fullmatch(container.image) or READS_FILES in dict(container.environment))
 
 
 def is_dns_server(service: Service) -> bool:
-    """Tell whether the service is dnsmasq or Pi-hole."""
     return service.unit == DNSMASQ or is_pihole(service)
 
 

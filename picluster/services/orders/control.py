@@ -187,7 +187,6 @@ def _wait_for_service(
 
 
 def _is_running(service: ServiceView) -> bool:
-    """Tell whether the service runs on all nodes on which it should, healthy or not."""
     pending_states = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
     return bool(service.runs_on) and (
         service.run is RunMode.ONCE or all(node.state not in pending_states for node in service.nodes)
@@ -195,7 +194,6 @@ def _is_running(service: ServiceView) -> bool:
 
 
 def _has_failed(service: ServiceView) -> bool:
-    """Tell whether the service has failed or is unhealthy, and is not starting or stopping on any node."""
     states = {report.state for report in service.nodes}
     return any(state.is_trouble for state in states) and not {ServiceState.STARTING, ServiceState.STOPPING} & states
 

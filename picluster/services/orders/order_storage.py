@@ -76,7 +76,6 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Order
 
 
 def _list_nodes_without_order(snapshot: ClusterSnapshot, services: Collection[str]) -> list[NodeView]:
-    """Return the nodes that are on, and whose card lacks the stop or start order for one of these services."""
     views = [view for view in snapshot.services if view.name in services]
     return [node for node in list_present_nodes(snapshot) if any(node.name not in view.order_stored_on for view in views)]
 

@@ -77,7 +77,6 @@ def copy_service(service: Service, name: str, place: str, stand_ins: Mapping[str
 
 
 def list_node_mounts(service: Service) -> list[Mount]:
-    """Return the mounts whose source is in none of the service's volumes."""
     return [mount for mount in _list_bind_mounts(service) if not _is_in_volume(mount, service)]
 
 
@@ -145,7 +144,6 @@ def _copy_mounts(service: Service, place: str, stand_ins: Mapping[str, Mount]) -
 
 
 def _list_bind_mounts(service: Service) -> Iterator[Mount]:
-    """Yield all bind mounts of the service's container, including those in its Podman options."""
     if service.container:
         yield from service.container.mounts
         for mount in filter(_is_bind_mount, service.container.unmanaged_mounts):
@@ -154,12 +152,10 @@ def _list_bind_mounts(service: Service) -> Iterator[Mount]:
 
 
 def _is_in_volume(mount: Mount, service: Service) -> bool:
-    """Return whether the mount's source lies in one of the service's volumes."""
     return any(is_within(mount.source, volume.path) for volume in service.volumes)
 
 
 def _is_bind_mount(mount: UnmanagedMount) -> bool:
-    """Return whether the mount binds an absolute path of the node."""
     return mount.kind in ("", "bind") and mount.source.startswith("/")
 
 

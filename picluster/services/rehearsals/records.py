@@ -45,7 +45,6 @@ class MachineState:
     """The ports at which the node's programs listen."""
 
     def find_conflicting_listeners(self, ports: Collection[Port]) -> set[Port]:
-        """Return the node's listening ports that collide with any of these ports."""
         numbers = {port.number for port in ports}
         return {listener for listener in self.listeners if listener.number in numbers and any(map(listener.collides, ports))}
 
@@ -106,12 +105,9 @@ class RehearsalRecord:
 
 @frozen_dataclass
 class RehearsalRecords:
-    """A node's records of rehearsals, one for each app."""
-
     records: tuple[RehearsalRecord, ...] = ()
 
     def find_record(self, subject: str) -> RehearsalRecord | None:
-        """Return the record of the app with this name, or None."""
         return next((record for record in self.records if record.rehearsal.subject == subject), None)
 
     def replace_record(self, record: RehearsalRecord, subjects: Collection[str]) -> RehearsalRecords:

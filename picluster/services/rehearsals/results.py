@@ -46,8 +46,6 @@ NO_ROOM = re.compile(r"no space left|(insufficient|not enough|too little)( \w+){
 
 @frozen_dataclass
 class CopyResult:
-    """The result of running the second copies of an app."""
-
     reason: str = ""
     """The reason why the copies have failed, which quotes none of their output; empty if they work."""
     part: str = ""

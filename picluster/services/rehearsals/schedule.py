@@ -45,7 +45,6 @@ def find_app_holder(parts: Sequence[ServiceView]) -> str:
 
 
 def can_take_over_app(parts: Sequence[ServiceView], node: str) -> bool:
-    """Return whether the node is ready to run all parts of the app."""
     return all(judge_fitness(part, node) is ServiceFitness.READY for part in parts)
 
 

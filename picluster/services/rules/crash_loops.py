@@ -54,8 +54,6 @@ def build_failure_reason(result: str, status: str) -> Reason | None:
 
 @dataclass(slots=True)
 class CrashHistory:
-    """The crashes and forced stops of one service on this node."""
-
     was_killed: bool = False
     """Whether its last stop needed SIGKILL. This is forgotten when it runs again."""
     _crashes: int = 0

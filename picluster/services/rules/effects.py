@@ -22,8 +22,6 @@ class Permit:
 
 @frozen_dataclass
 class Start:
-    """Start the service through systemd."""
-
     task: Task
 
 

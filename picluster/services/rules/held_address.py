@@ -36,8 +36,6 @@ UNSET = 0
 
 @dataclass(slots=True)
 class HeldAddress:
-    """One address that is held here, with its services."""
-
     tasks: tuple[Task, ...]
     """The services, in the order in which they start."""
     until_ns: int

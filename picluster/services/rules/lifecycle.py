@@ -105,7 +105,6 @@ class ServiceLifecycle:
         return any(held_address.leaving for held_address in self._addresses.values())
 
     def list_wanted_services(self, address: str) -> set[str]:
-        """Return the names of the services that should run with the address, or none if it is not held here."""
         return {task.name for task in self._addresses[address].tasks if not task.stopped} if self.holds(address) else set()
 
     def hold(self, address: str, until_ns: int, tasks: Iterable[Task], alone_since_ns: int = 0) -> list[Effect]:

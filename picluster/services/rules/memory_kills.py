@@ -19,8 +19,6 @@ UNKNOWN = "the kernel killed a program for lack of memory; `journalctl -k` on th
 
 
 class OomCounts(NamedTuple):
-    """The kernel's out-of-memory counters for one service's control group."""
-
     kills: int = 0
     at_limit: int = 0
     """How often the service's own memory limit was the cause."""
@@ -33,8 +31,6 @@ class Process(NamedTuple):
 
 @frozen_dataclass
 class OomSample:
-    """The kernel's out-of-memory counters and the services' processes at one moment."""
-
     kills: int
     """The number of kills on the whole board."""
     counts: Mapping[str, OomCounts] = field(default_factory=dict)
@@ -51,8 +47,6 @@ class MemoryKill(NamedTuple):
 
 
 class MemoryKills:
-    """Compares successive samples to find new out-of-memory kills."""
-
     def __init__(self, first: OomSample) -> None:
         self._second_last = first
         self._last = first

@@ -38,8 +38,6 @@ class KillCause(enum.Enum):
 
 @dataclass(slots=True)
 class Pause:
-    """The state of one paused service."""
-
     cause: KillCause | None = None
     """Why the service must never run again, or None while it may still go on."""
     was_frozen: bool = False
@@ -60,14 +58,12 @@ class Pauses:
         return service in self._pauses
 
     def __iter__(self) -> Iterator[str]:
-        """Iterate over a copy of the names of the paused services."""
         return iter(list(self._pauses))
 
     def __getitem__(self, service: str) -> Pause:
         return self._pauses[service]
 
     def begin(self, service: str) -> None:
-        """Record that the service is paused from now on."""
         self._pauses[service] = Pause()
 
     def is_paused(self, service: str) -> bool:
@@ -79,7 +75,6 @@ class Pauses:
         return service in self._pauses and self._pauses[service].cause is not None
 
     def mark_for_kill(self, service: str, cause: KillCause) -> None:
-        """Mark the service to be killed for this cause, if it is paused."""
         if self.is_paused(service):
             self._pauses[service].cause = cause
 
@@ -97,5 +92,4 @@ class Pauses:
             pause.cause = KillCause.UNPROVEN
 
     def forget(self, service: str) -> None:
-        """Delete the record of the service's pause, since it goes on or has ended."""
         del self._pauses[service]

@@ -26,8 +26,6 @@ KEPT_S = 10.0
 
 @dataclass(slots=True)
 class _CardQuery(Generic[Value]):
-    """A function that reads the card, with its last result or error."""
-
     look: Callable[[], Value]
     answer: Value
     asked_s: float = 0.0
@@ -101,7 +99,6 @@ class CardReader:
         self._waiting.put(None)
 
     def _run_queued_reads(self) -> None:
-        """Run the queued reads and store each result or error, until the reader is closed."""
         while (question := self._waiting.get()) is not None:
             try:
                 question.answer = question.look()

@@ -100,8 +100,6 @@ JOIN_AND_RUN = f'until [ "$1" = -- ]; do echo $$ >"$1" || exit {NOT_STARTED}; sh
 
 @frozen_dataclass
 class ContainerEntry:
-    """Leads into one running container."""
-
     container: StoredContainer
     first_pid: int
     group_files: tuple[str, ...]

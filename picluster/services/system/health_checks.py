@@ -191,7 +191,6 @@ def _check_command(check: Check, *, quotes_output: bool) -> str:
 
 
 def _has_health_loop(unit_file: str) -> bool:
-    """Tell whether the unit in this file runs a periodic health check inside its container."""
     with suppress(OSError):
         return health_file("") in Path(unit_file).read_text(encoding="utf-8")
     return False

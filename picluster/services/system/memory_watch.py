@@ -169,7 +169,6 @@ def watch_memory(
 
 
 def read_free_memory_mb() -> int:
-    """Return the memory that the kernel reports as available, in MB."""
     return parse_counter(read_small("/proc/meminfo"), b"MemAvailable:") * 1_024 // MEGABYTE
 
 

@@ -32,8 +32,6 @@ ASK_S = 60.0
 
 
 class GetImageDocuments(CommandRequest[tuple[bytes, bytes]]):
-    """Get the manifest and the configuration of a service's image from Podman's store."""
-
     rights = Rights.ROOT
     service: str
     image_id: str

@@ -123,5 +123,4 @@ def _may_listen_at(entry: Socket, address: str) -> bool:
 
 
 def _parse_hex_suffix(field: str) -> int:
-    """Return the hexadecimal number after the last colon of a field."""
     return int(field.rpartition(":")[2], 16)

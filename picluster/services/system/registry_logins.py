@@ -44,8 +44,6 @@ class Login:
 
 
 class Logins:
-    """Looks up the owner's logins for container registries."""
-
     def __init__(self, secrets: Path, environment: Mapping[str, str] = os.environ) -> None:
         self.path = secrets / SECRET
         self._environment = environment

@@ -28,8 +28,6 @@ def list_shares_in_check(list_pids: Callable[[str], Iterable[int]], service: str
 
 
 class Shares:
-    """Looks up the file systems of shares in the mount table."""
-
     def __init__(self, table: str = "/proc/1/mountinfo") -> None:
         self._table = MountTable(table)
 

@@ -82,7 +82,6 @@ class Systemd:
         self._call_method(ROOT, MANAGER, "StopUnit", (unit, "replace"))
 
     def restart(self, unit: str) -> None:
-        """Restart the unit, or start it if it is not running."""
         self._call_method(ROOT, MANAGER, "ResetFailedUnit", (unit,))
         self._call_method(ROOT, MANAGER, "RestartUnit", (unit, "replace"))
 

@@ -26,8 +26,6 @@ RANGE = re.compile(r"(?:\*|(?P<first>\w+)-(?P<last>\w+))(?:/(?P<step>0?[1-9][0-9
 
 @frozen_dataclass
 class Schedule:
-    """The values that the five fields of a cron schedule match."""
-
     minutes: frozenset[int]
     hours: frozenset[int]
     days: frozenset[int]

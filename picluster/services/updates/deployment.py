@@ -57,8 +57,6 @@ class CleanUp:
 
 @frozen_dataclass
 class DeploymentResult:
-    """The result of the updates."""
-
     endings: tuple[UpdateOutcome, ...] = ()
     left_out: Mapping[str, tuple[Change, ...]] = field(default_factory=dict)
     """The changes that each participating node has not got because an update has failed."""
@@ -93,8 +91,6 @@ class Deployment:
     facts: Mapping[str, Facts] = field(default_factory=dict)
 
     def describe(self) -> tuple[NodePlan, ...]:
-        """Return the plan of each node as the user sees it, with the warnings of its updates added to its notes."""
-
         def list_update_notes(node: str) -> list[str]:
             return [note for update in self._list_updates_on(node) for note in update.describe()]
 
@@ -206,5 +202,4 @@ class Deployment:
 
 
 def _make_list_entry(target: ChangeTarget) -> str:
-    """Return the entry that stands for this unit or file in a node's list of managed files and units."""
     return unit_entry(target.name) if target.kind is TargetKind.UNIT else file_entry(target.name)

@@ -14,8 +14,6 @@ UNITS = "/etc/systemd/system"
 
 @frozen_dataclass
 class FileItem:
-    """A file as one version has it."""
-
     path: str
     content: bytes | None = field(repr=False)
     """The file's bytes. None gives the path what it had before picluster, which is mostly nothing."""
@@ -25,8 +23,6 @@ class FileItem:
 
 @frozen_dataclass
 class ImageItem:
-    """The image that a service has in one version."""
-
     service: str
     target: str = ""
     """The image's folder in Podman's store. It is empty in an offer, and if the service has no image on the node."""
@@ -51,14 +47,12 @@ def is_container_file(path: str, service: str) -> bool:
 
 
 def belongs_to_containers(item: Item, services: Collection[str]) -> bool:
-    """Return whether the item is a file or the image of one of these containers."""
     if isinstance(item, FileItem):
         return any(is_container_file(item.path, service) for service in services)
     return isinstance(item, ImageItem) and item.service in services
 
 
 def find_container_units(items: Iterable[Item]) -> dict[str, FileItem]:
-    """Return the unit files among the items, by their containers."""
     files = (item for item in items if isinstance(item, FileItem) and item.content)
     return {name: file for file in files if (name := service_of_unit(file.path.removeprefix(f"{UNITS}/")))}
 
@@ -71,7 +65,6 @@ def is_owner_file(item: Item) -> bool:
 
 
 def serialize_item(item: Item) -> str:
-    """Return the item as the JSON that records store."""
     fields: dict[str, object]
     match item:
         case ImageItem(service, target):

@@ -148,7 +148,6 @@ def _find_changes(node: NodePlan, version: VersionChange, changed: Iterable[Serv
 
 
 def _list_targets(service: Service, version: VersionChange) -> Iterator[ChangeTarget]:
-    """Yield the unit, the files and the image that the service has on a node in either version."""
     yield ChangeTarget(TargetKind.UNIT, service.unit)
     for path in version.old.files_of(service.name) | version.new.files_of(service.name):
         yield ChangeTarget(TargetKind.FILE, path)
@@ -218,7 +217,6 @@ def _add_removals(update: Update, nodes: Iterable[NodePlan], held: Mapping[str, 
 
 
 def _belongs_to(target: ChangeTarget, containers: Iterable[Service]) -> bool:
-    """Return whether the target is the unit or a file of one of these containers."""
     if target.kind is TargetKind.FILE:
         return any(is_container_file(target.name, service.name) for service in containers)
     return any(target == ChangeTarget(TargetKind.UNIT, service.unit) for service in containers)

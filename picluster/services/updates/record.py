@@ -93,8 +93,6 @@ class DataState(enum.Enum):
 
 @frozen_dataclass
 class UpdateVolume:
-    """A volume whose data an update may change."""
-
     name: str
     path: str
     snapshots: bool = False
@@ -165,7 +163,6 @@ class UpdateRecord:
         return f"{'rolled-back' if self.rolls_back else 'before'}-{self.id}"
 
     def serialize(self) -> str:
-        """Return the record as the JSON that nodes store."""
         fields = cast("dict[str, Any]", to_plain(replace(self, new=(), old=(), leftovers=())))
         fields |= {name: [serialize_item(item) for item in getattr(self, name)] for name in ITEM_FIELDS}
         fields |= {name: version.to_stored() for name in VERSION_FIELDS if (version := getattr(self, name))}
@@ -200,8 +197,6 @@ class TrialEnding(enum.Enum):
 
 @frozen_dataclass
 class TrialResult:
-    """The result of a trial, as the node reports it."""
-
     verdict: TrialEnding
     reason: str = ""
     """Why the new version has failed. With `PROVEN`, it was kept nevertheless."""
@@ -239,7 +234,6 @@ class TrialOptions:
     """The new version stays even if it fails, so it is not watched after its first answer."""
 
     def as_arguments(self) -> tuple[str, ...]:
-        """Return the names of the options that are set, for the command line of the node's program."""
         return tuple(name for name in self.__match_args__ if getattr(self, name))
 
     @classmethod

@@ -48,8 +48,6 @@ UNSAVED_ADVICE = "Make a backup possible. To go on without a way back, give picl
 
 @dataclass(slots=True)
 class UpdateOutcome:
-    """How the update of one group has ended."""
-
     names: tuple[str, ...]
     """The names of the services that were to change."""
     id: str = ""

@@ -53,8 +53,6 @@ SHARED_STAMPS = (LIST, "images")
 
 @frozen_dataclass
 class UpdateContext:
-    """What the updates of one run share."""
-
     rollout: Rollout
     id: str
     rehearses: bool = True
@@ -106,7 +104,6 @@ class Update:
 
     @property
     def reloads(self) -> bool:
-        """Whether the update only reloads its units, and restarts none."""
         return {step.state for step in self.list_steps() if isinstance(step, ChangeUnit | RefreshUnit)} == {"reloaded"}
 
     @property
@@ -326,5 +323,4 @@ def _join_names(services: Iterable[Service]) -> str:
 
 
 def _extract_tag(image: str) -> str:
-    """Return the tag of an image reference, without its digest."""
     return get_image_version(image).partition("@")[0]

@@ -35,7 +35,6 @@ from picluster.runtime.unit_settings import Layer
 
 
 def locate_layers(name: str, layer: Layer | None) -> str:
-    """Return the folder of the container's layers."""
     card = f"{SET_ASIDE}{INSIDE}{name}"
     return layer.folder if layer and layer.folder and not os.path.exists(f"{card}/{ON_CARD}") else card
 

@@ -39,8 +39,6 @@ STEP = re.compile(r"(?:\[(?P<stage>\d+)/\d+\] )?STEP (?P<step>\d+)/\d+: ")
 
 @frozen_dataclass
 class WorkshopSurvey:
-    """What a node has from earlier builds."""
-
     memory_bytes: int
     """The memory that is available now."""
     has_built: bool

@@ -19,15 +19,12 @@ TYPES = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IF
 
 @dataclass
 class Tree:
-    """The files to be packed, each with its tar header."""
-
     entries: list[tuple[Path, tarfile.TarInfo]] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
     """The paths of sockets, pipes and devices, which have no content."""
 
     @property
     def size_bytes(self) -> int:
-        """The total size of all files."""
         return sum(entry.size for _, entry in self.entries)
 
     def describe_left_out(self) -> str:
@@ -80,7 +77,6 @@ def pack_tree(tree: Tree) -> Iterator[bytes]:
 
 
 def _build_tar_header(path: Path, name: str, status: os.stat_result) -> tarfile.TarInfo:
-    """Return the tar header for a file, folder or link, under `name`."""
     entry = tarfile.TarInfo(name)
     entry.type = TYPES[stat.S_IFMT(status.st_mode)]
     entry.mode = stat.S_IMODE(status.st_mode)

@@ -18,8 +18,6 @@ LARGEST_MOUNTED_BYTES = 64 << 20
 
 
 class Owners(StrEnum):
-    """The rule for who owns the unpacked files."""
-
     CALLER = "caller"
     SOURCE = "source"
     DESTINATION = "destination"

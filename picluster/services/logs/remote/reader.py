@@ -329,7 +329,6 @@ def _is_output_closed() -> bool:
 
 
 def main(query: Query) -> int:
-    """Print the log lines that the query asks for, and return the exit code."""
     try:
         for batch in read_lines(query):
             sys.stdout.buffer.write("".join(f"{line}\n" for line in batch).encode())

@@ -56,13 +56,11 @@ def list_published_ports(service: Service) -> list[Port]:
 
 
 def describe_taken_port(service: str, port: Port) -> UnmetNeed:
-    """Return the unmet need, with its fix, of a service whose port another program has."""
     fix = f"Stop that program (sudo ss -lnp --{port.protocol} sport {port.number} shows it there), or choose another port"
     return UnmetNeed(service, f"another program uses its port {port} there", fix)
 
 
 def check_ports(service: Service) -> Iterator[UnmetNeed]:
-    """Yield an unmet need for each published port of the service that another program on this node has."""
     for port in list_published_ports(service):
         if is_port_taken(port, is_shared=port.protocol == "tcp"):  # as Podman binds it
             yield describe_taken_port(service.name, port)

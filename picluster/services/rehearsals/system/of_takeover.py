@@ -187,8 +187,6 @@ class TakeoverRehearsal:
         return judge_success(self._blank, replace(ending, gaps=(*gaps, *ending.gaps)), works_on_holder)
 
     def _run_copies(self, group: ServiceGroup, snapshot: ClusterSnapshot, taken_ports: Sequence[Port] = ()) -> CopyResult:
-        """Start copies of the group on temporary snapshots of its volumes, with these ports occupied, and return the
-        result."""
         silent_services = {
             view.name
             for view in snapshot.services
@@ -234,7 +232,6 @@ def build_failed_rehearsal(blank: Rehearsal, ending: CopyResult, node: str, grou
 
 
 def _advise_on_free_space(node: str, group: ServiceGroup) -> str:
-    """Return the advice to make room on the node, with the free space on its card and in the group's volumes."""
     places = {"on its card": Path("/var/lib")} | {f"in {volume.name}": PLACE / volume.name for volume in group.volumes[:3]}
     free = ", ".join(f"{format_size(space_of(path).free_bytes)} free {name}" for name, path in places.items())
     return f"Free up space on {node}, or remove the size limit of its volume: it has {free}"
@@ -278,7 +275,6 @@ def _fetch_cluster_snapshot() -> ClusterSnapshot:
 
 
 def _read_secret_files(services: Sequence[Service]) -> Iterator[str]:
-    """Yield the content of each secret file that these services have on this node."""
     for service in services:
         for path, _ in service.secrets:
             file = Path(mounted_file_path(service.name, path) if service.container else path)

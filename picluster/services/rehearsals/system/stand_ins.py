@@ -47,7 +47,6 @@ def mount_overlay(folder: str, place: Path) -> None:
 
 
 def _escape_path(path: Path) -> str:
-    """Return the path with its commas, colons and backslashes escaped for the mount options of an overlay."""
     return re.sub(r"[,:\\]", r"\\\g<0>", str(path))
 
 
@@ -86,7 +85,6 @@ class StandIns:
 
     @property
     def has_writable_overlay(self) -> bool:
-        """Whether a copy can write to any of its stand-ins."""
         return any(not mount.read_only for mount in self.mounts.values())
 
     def add(self, source: str, *, is_written: bool) -> None:
@@ -143,7 +141,6 @@ class StandIns:
 
 
 def _is_kernel_folder(folder: str) -> bool:
-    """Return whether the folder lies in /proc or /dev, apart from /dev/shm."""
     return is_within(folder, "/proc") or (is_within(folder, "/dev") and not is_within(folder, "/dev/shm"))  # noqa: S108
 
 

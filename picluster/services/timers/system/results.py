@@ -22,11 +22,9 @@ def read_results(folder: Path = Path(RESULTS)) -> tuple[TimedRun, ...]:
 
 
 def write_result(run: TimedRun, folder: Path = Path(RESULTS)) -> None:
-    """Store the run as the last result of its scheduled command, atomically."""
     folder.mkdir(exist_ok=True)
     write_atomically(folder / f"{run.full_name}.json", json.dumps(to_plain(run)).encode())
 
 
 def forget_result(full_name: str) -> None:
-    """Delete the stored result of a scheduled command, if there is one."""
     Path(RESULTS, f"{full_name}.json").unlink(missing_ok=True)

@@ -137,7 +137,6 @@ class SnapshotData:
         self._mount_subvolume(self._live)
 
     def _mount_subvolume(self, subvolume: Path) -> None:
-        """Bind-mount the subvolume at the volume's path, unless it is there already."""
         if not self._path.samefile(subvolume):
             unmount(self._path)
             run("mount", "--bind", str(subvolume), str(self._path))
