@@ -142,7 +142,7 @@ class OneOffPlan:
                 settings = _replace_network(settings, f"container:{order.service}")
         has_entrypoint = add_options(UnitSettings("", ""), order.options).entrypoint is not None
         settings = settings._replace(command=order.command or (() if has_entrypoint else settings.command))
-        terminal = ["--tty", "--env=TERM=xterm"] * order.has_terminal
+        terminal = ["--tty", "--env=TERM=xterm"] if order.has_terminal else []
         return add_options(settings, ["--rm", "--interactive", *terminal, *order.options])
 
 

@@ -155,8 +155,8 @@ class SeedArchive(NamedTuple):
 
 def format_headers(listing: Listing) -> dict[str, str]:
     headers = {
-        READ_ONLY_SEED: "yes" * listing.read_only,
-        INNER: "yes" * listing.is_inner,
+        READ_ONLY_SEED: "yes" if listing.read_only else "",
+        INNER: "yes" if listing.is_inner else "",
         LEFT_ALONE: json.dumps(listing.own_mounts) if listing.own_mounts else "",
         STREAMED: listing.compute_id() if listing.is_streamed else "",
     }

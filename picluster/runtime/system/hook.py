@@ -83,7 +83,7 @@ TIMEOUT_S = 660
 @contextmanager
 def serve_hook(name: str, settings: UnitSettings, *, has_layer: bool) -> Iterator[UnitSettings]:
     """Yield the settings with the hook that the container needs, if any. It can be called once within the block."""
-    jobs = ["layer"] * has_layer + ["network"] * settings.has_name_server
+    jobs = [job for job, is_needed in (("layer", has_layer), ("network", settings.has_name_server)) if is_needed]
     if not jobs and not settings.working_directory:
         yield settings
         return

@@ -21,7 +21,7 @@ def complete_log(end: bytes) -> bytes:
     return (b"" if end.endswith(b"\n") else b"\n") + (b"%s %s F \n" % (time, fields[0]) if is_partial else b"")
 
 
-def count_excess_bytes(size_bytes: int, used_bytes: int, allowance_bytes: int) -> int:
+def _count_excess_bytes(size_bytes: int, used_bytes: int, allowance_bytes: int) -> int:
     """Return how much to drop at the log's beginning: whole blocks, and only once it is an eighth over its allowance."""
     if used_bytes <= allowance_bytes + allowance_bytes // 8:
         return 0
@@ -75,7 +75,7 @@ def _trim_log(name: str) -> None:
     status = os.lstat(path)
     if time.time() - status.st_mtime >= KEPT_S and not os.path.exists(f"/var/lib/picluster/images/{name}"):
         remove_file(path)
-    elif excess := count_excess_bytes(status.st_size, status.st_blocks * 512, _read_allowance_bytes(name)):
+    elif excess := _count_excess_bytes(status.st_size, status.st_blocks * 512, _read_allowance_bytes(name)):
         if not succeeds("fallocate", "--collapse-range", f"--length={excess}", path):
             run("fallocate", "--punch-hole", f"--length={excess}", path)
         with open(path, "r+b") as log:

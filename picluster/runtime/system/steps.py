@@ -15,7 +15,7 @@ from picluster.runtime.system.network import inside, packet_rules
 from picluster.runtime.system.notes import complain, forget_refusal, note_path, note_refusal, say, write_text
 
 
-def check_shares(*paths: str) -> int:
+def _check_shares(*paths: str) -> int:
     """Check that the shares are mounted. Otherwise they would be empty folders on the card.
 
     Only the mount table counts, since a server with root_squash may not let root in. This hangs while a server is off.
@@ -50,7 +50,7 @@ def drain(service: str, *ports: str, sleep: Sleep = time.sleep) -> int:
     return 0
 
 
-def await_access_rules(service: str, confirmation: str, sleep: Sleep = time.sleep) -> int:
+def _await_access_rules(service: str, confirmation: str, sleep: Sleep = time.sleep) -> int:
     """Wait for the file which says that the service's access rules are current. After a failure, systemd tries again."""
     turn = 0
     while not os.path.exists(confirmation):
@@ -86,7 +86,7 @@ STEPS: dict[UnitStep, Callable[..., int]] = {
     UnitStep.CHECK_ORDERS: admission.check_orders,
     UnitStep.CHECK_MARKERS: admission.check_markers,
     UnitStep.CHECK_FOLDERS: volumes.check_folders,
-    UnitStep.CHECK_SHARES: check_shares,
+    UnitStep.CHECK_SHARES: _check_shares,
     UnitStep.PREPARE_UPDATE: admission.prepare_update,
     UnitStep.MAKE_FOLDERS: _make_folders,
     UnitStep.PREPARE_FIREWALL: packet_rules.prepare_firewall,
@@ -94,7 +94,7 @@ STEPS: dict[UnitStep, Callable[..., int]] = {
     UnitStep.REQUIRE_VERIFICATION: card.require_verification,
     UnitStep.TRIM_LOGS: logs.trim_logs,
     UnitStep.DRAIN: drain,
-    UnitStep.AWAIT_ACCESS_RULES: await_access_rules,
+    UnitStep.AWAIT_ACCESS_RULES: _await_access_rules,
     UnitStep.AWAIT_HANDOVER: await_handover,
 }
 

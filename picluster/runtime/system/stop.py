@@ -38,14 +38,14 @@ def note_ready(name: str) -> None:
         os.close(os.open(ANSWER_MARK.format(name), os.O_CREAT | os.O_EXCL, 0o644))
 
 
-def end_run(name: str) -> float | None:
+def _end_run(name: str) -> float | None:
     """Return how many seconds ago Podman has started the container, or None if it has not, or that is unknown."""
     began_ns = read_text(RUN_BEGAN.format(name))
     remove_file(RUN_BEGAN.format(name))
     return (read_boot_clock_ns() - int(began_ns)) / 1e9 if began_ns.isdecimal() else None
 
 
-def has_failed_to_start(name: str, settings: UnitSettings, code: int | None, run_s: float | None) -> bool:
+def _has_failed_to_start(name: str, settings: UnitSettings, code: int | None, run_s: float | None) -> bool:
     """Tell whether the container has run, and exited too early. `code` is None unless it has ended by itself."""
     if code is None or run_s is None:
         return False
@@ -103,7 +103,7 @@ def stop_container(name: str, settings: UnitSettings) -> int:
 
 def clean_up(name: str, settings: UnitSettings) -> int:
     """This runs after every stop, failed start and skipped start."""
-    run_s = end_run(name)
+    run_s = _end_run(name)
     _lift_cpu_limit()
     for file in (HEALTH.format(name), f"{HEALTH.format(name)}.pause"):
         remove_file(file)
@@ -129,11 +129,11 @@ def clean_up(name: str, settings: UnitSettings) -> int:
         take_podman_layer(name)
         with report_failure("the container cannot be removed"):
             remove_container(name, 0)
-        has_exited_early = has_failed_to_start(name, settings, exit_code, run_s)
+        has_exited_early = _has_failed_to_start(name, settings, exit_code, run_s)
         has_not_started = not is_ordered and (run_s is None or os.environ.get("SERVICE_RESULT") == "timeout")
         may_be_layer = _note_outcome(name, settings, has_failed=has_exited_early or has_not_started)
         has_leftovers = may_be_layer and has_exited_early and exit_code != KILLED
-    code = apply_database_logs(settings.database_logs)
+    code = _apply_database_logs(settings.database_logs)
     code = make_room(f"container-{name}.service") or code
     # This is last, since a large layer may take longer than the unit allows. Whoever has killed a container may have
     # ended its right to write to the volume.
@@ -158,7 +158,7 @@ def _note_outcome(name: str, settings: UnitSettings, *, has_failed: bool) -> boo
     return may_be_layer
 
 
-def apply_database_logs(databases: Sequence[DatabaseLog]) -> int:
+def _apply_database_logs(databases: Sequence[DatabaseLog]) -> int:
     """Make databases that are mounted alone whole."""
     code = 0
     for database, log in databases:

@@ -89,7 +89,7 @@ FEATURES = (
 )
 
 
-def list_lacking_features(podman_version: str) -> list[Feature]:
+def _list_lacking_features(podman_version: str) -> list[Feature]:
     """A version that cannot be read lacks them all."""
     release = tuple(map(int, re.findall(r"\d+", podman_version)[:2]))
     return [feature for feature in FEATURES if feature.since is None or release < feature.since]
@@ -155,7 +155,7 @@ class Dockerfile:
 
     def list_missing_features(self, podman_version: str) -> tuple[Mistake, ...]:
         """Return each use of a feature that this release of Podman lacks, in the stages that the target needs."""
-        features = list_lacking_features(podman_version)
+        features = _list_lacking_features(podman_version)
         return tuple(
             Mistake(self.name, instruction.line, "", f"Podman {podman_version} does not support {feature.name}", feature.fix)
             for instruction in map(drop_needless_flags, self._list_needed_instructions())

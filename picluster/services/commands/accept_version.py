@@ -88,7 +88,8 @@ def run(options: AcceptOptions) -> int:
         if not nodes:
             return _accept_older_copy(cluster, group.services, options.service, dry_run=options.dry_run, yes=options.yes)
         question = f"Let the version of {name} on {join_with_and(node.name for node in nodes)} start without a trial?"
-        question += " A later version wrote its current data." * any(report.find_reason(Code.OUTDATED) for report in reports)
+        if any(report.find_reason(Code.OUTDATED) for report in reports):
+            question += " A later version wrote its current data."
         if options.yes and not (options.without_trial or options.dry_run):
             raise PiclusterError(
                 f"nothing was done, because this version of {name} has had no trial on its data, and may change it "

@@ -75,9 +75,8 @@ def swap_data(
         ).values()
         if not outcome.ok:
             raise PiclusterError(f"the data of {name} could not be replaced on {node}: {outcome.failure}")
-        copies_hint = "; picluster services shows when the other Pis have their copy" * (
-            volume.is_copied and len(volume.nodes) > 1
-        )
+        has_copies = volume.is_copied and len(volume.nodes) > 1
+        copies_hint = "; picluster services shows when the other Pis have their copy" if has_copies else ""
         show_lines(
             f"✓ the data of {name} is now on {node}{copies_hint}",
             f"  Its previous data is kept in {volume.path}/{replaced_folder} until you delete it: picluster services kept",

@@ -101,7 +101,8 @@ def run(options: EditOptions) -> int:
                 return 0
             show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
             is_starting = bool(stop.end())
-        return _apply_edit(cluster, name, "start" if is_starting else "restart" * options.restart, options.service)
+        restart = "restart" if options.restart else ""
+        return _apply_edit(cluster, name, "start" if is_starting else restart, options.service)
 
 
 def _refuse_if_in_use(cluster: Cluster, name: str) -> None:
@@ -143,7 +144,8 @@ def _edit_layer_file(path: Path, inventory: Inventory, service: Service, options
             if options.print or not _edit_content(options.file, file.read(), new_content, file.replace):
                 return 0
         show_lines(f"✓ {options.file} is saved in the layer of {service.name}, which an update of the container replaces")
-        action = "restart" * options.restart if was_up or view.stopped else "start"
+        restart = "restart" if options.restart else ""
+        action = restart if was_up or view.stopped else "start"
         return _apply_edit(cluster, service.name, action, options.service)
 
 

@@ -52,7 +52,7 @@ def separate_exec_command(arguments: Sequence[str]) -> list[str]:
     while remaining and (not names or remaining[0].startswith("-")) and remaining[0] != "--":
         argument = re.sub(r"^-w=?(?=.)", "--workdir=", remaining.pop(0))
         if TERMINAL_SWITCHES.fullmatch(argument) and not (argument == "-i" and _has_inventory_name(remaining[:1])):
-            options += ["-T"] * ("T" in argument)
+            options += ["-T"] if "T" in argument else []
         elif argument in (*OPTIONS_WITH_VALUE, "-w"):
             options += ["--workdir" if argument == "-w" else argument, *remaining[:1]]
             del remaining[:1]
@@ -108,7 +108,7 @@ def run(options: ExecOptions) -> int:
     podman_options = options.list_podman_options()
     service = choose_container(inventory, options.service, path)
     at_terminal = options.uses_terminal()
-    command = [*f"{PROGRAMS}.direct_exec".split(), "--interactive", *["--tty"] * at_terminal]
+    command = [*f"{PROGRAMS}.direct_exec".split(), "--interactive", *(["--tty"] if at_terminal else [])]
     command += [*podman_options, service.name, *(options.command or ["sh"])]
     as_root = ["sh", "-c", AS_ROOT, "-", *command]
     if path == NODE_INVENTORY:

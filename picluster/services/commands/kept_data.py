@@ -167,7 +167,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
 
     `ask_owner` receives the question. If it returns False, nothing is deleted, and the result is 0 too.
     """
-    warning = " Without it, the update cannot be rolled back on that node." * (piece.kind == "before-update")
+    warning = " Without it, the update cannot be rolled back on that node." if piece.kind == "before-update" else ""
     question = (
         f"Permanently delete this data of {piece.volume} on {piece.node}: {describe_piece(piece, time.time())}?{warning}"
     )
@@ -260,7 +260,9 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
         problem = f"it has no files in {directory} that belong in a folder of the volume {volume.name}"
         raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
     subject = f"Copy the files in {directory} into {service.name}: {describe_piece(piece, time.time())}?"
-    risk = " This also overwrites files from its image; to restore one directory, add --into /PATH." * (directory == "/")
+    risk = (
+        " This also overwrites files from its image; to restore one directory, add --into /PATH." if directory == "/" else ""
+    )
     if is_whole:
         subject, risk = f"Give {service.name} this layer again: {describe_piece(piece, time.time())}?", ""
     if not ask_owner(f"{subject}{risk} {service.app_name} will be stopped temporarily; its current data is kept."):

@@ -182,7 +182,7 @@ def run(options: LogsOptions) -> int:
     name = options.names[0] if len(options.names) == 1 else ""
     refuse_inactive_service(inventory, name)
     if name and inventory.node(name) is None and services_named(inventory, name):
-        return show_service_logs(path, inventory, name, options)
+        return _show_service_logs(path, inventory, name, options)
     if options.previous:
         raise PiclusterError("--previous needs the name of one app or service. To list them: picluster ps")
     if path != NODE_INVENTORY:
@@ -197,10 +197,10 @@ def run(options: LogsOptions) -> int:
 def run_service_logs(options: ServiceLogsOptions) -> int:
     """Run `picluster services logs`: show the log of an app or service, and return the exit code."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
-    return show_service_logs(path, inventory, options.name, options)
+    return _show_service_logs(path, inventory, options.name, options)
 
 
-def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, selection: AppLogOptions) -> int:
+def _show_service_logs(inventory_path: Path, inventory: Inventory, name: str, selection: AppLogOptions) -> int:
     """Print the log of an app or service from all nodes, and return the exit code.
 
     If the inventory is a node's own copy, only that node's lines are printed. Raises PiclusterError for an unknown name.

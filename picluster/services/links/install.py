@@ -79,7 +79,8 @@ def format_links(inventory: Inventory, services: Sequence[Service]) -> str:
             if has_name_server(service)
             else []
         )
-        for line in links + ["on-node"] * any(list_service_rules(inventory, service, moved_ports)):
+        has_rules = any(list_service_rules(inventory, service, moved_ports))
+        for line in [*links, "on-node"] if has_rules else links:
             services_by_line.setdefault(line, []).append(service.name)
     return "".join(f",{','.join(names)}, {line}\n" for line, names in services_by_line.items())
 

@@ -86,7 +86,7 @@ def _redact_arguments(output: str, arguments: Sequence[str]) -> str:
     secrets = {
         part
         for argument in arguments
-        for part in (argument, argument[2:] * argument.startswith("-"), *SEPARATORS.split(argument))
+        for part in (argument, argument[2:] if argument.startswith("-") else "", *SEPARATORS.split(argument))
     }
     for secret in sorted((secret for secret in secrets if len(secret) >= SHORTEST_SECRET), key=len, reverse=True):
         output = output.replace(secret, "…")

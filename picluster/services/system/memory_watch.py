@@ -57,13 +57,13 @@ def find_hierarchies(mounts: Path = Path("/sys/fs/cgroup"), first: Path = Path("
     return Hierarchies(processes, tops.get("") or tops.get("cpuacct", processes), tops.get("memory", processes))
 
 
-def locate_group(top: Path, service: str, unit: str) -> tuple[str, bool]:
+def _locate_group(top: Path, service: str, unit: str) -> tuple[str, bool]:
     """Return the service's group, which may not exist, and whether it is a slice. Only single-instance services have one."""
     group = f"{top}/{PARENT}/{slice_of(service)}"
     return (group, True) if os.access(group, os.F_OK) else (f"{top}/system.slice/{unit}", False)
 
 
-def parse_counter(lines: bytes, name: bytes) -> int:
+def _parse_counter(lines: bytes, name: bytes) -> int:
     """Return the number that follows `name` in the content of a kernel's file of counters. Raises ValueError."""
     fields = lines.split()
     return int(fields[fields.index(name) + 1])
@@ -95,26 +95,26 @@ class UsageMeter:
         return usages
 
     def _read_cpu_ns(self, service: str, unit: str) -> int | None:
-        group, _ = locate_group(self._hierarchies.cpu, service, unit)
+        group, _ = _locate_group(self._hierarchies.cpu, service, unit)
         with suppress(OSError, ValueError):
-            return parse_counter(read_small(f"{group}/cpu.stat"), b"usage_usec") * 1_000
+            return _parse_counter(read_small(f"{group}/cpu.stat"), b"usage_usec") * 1_000
         with suppress(OSError):
             return int(read_small(f"{group}/cpuacct.usage"))
         return None
 
     def _read_memory_bytes(self, service: str, unit: str) -> int:
         """Return 0 for a service that does not run, although its slice may still own files in memory."""
-        group, _ = locate_group(self._hierarchies.memory, service, unit)
+        group, _ = _locate_group(self._hierarchies.memory, service, unit)
         with suppress(OSError, ValueError):
             counters = read_small(f"{group}/memory.stat")
             own, shared = (b"total_rss", b"total_shmem") if b"total_rss" in counters else (b"anon", b"shmem")
-            own_bytes = parse_counter(counters, own)
-            return own_bytes and own_bytes + parse_counter(counters, shared)
-        group, _ = locate_group(self._hierarchies.processes, service, unit)
-        return sum(resident - shared for _, resident, shared in list_process_sizes(group, self._proc))
+            own_bytes = _parse_counter(counters, own)
+            return own_bytes and own_bytes + _parse_counter(counters, shared)
+        group, _ = _locate_group(self._hierarchies.processes, service, unit)
+        return sum(resident - shared for _, resident, shared in _list_process_sizes(group, self._proc))
 
 
-def list_process_sizes(group: str, proc: str) -> Iterator[tuple[int, int, int]]:
+def _list_process_sizes(group: str, proc: str) -> Iterator[tuple[int, int, int]]:
     """Yield the ID, the resident bytes, and the shared part of those, of each process in the control group.
 
     Groups and processes may end meanwhile. A process that is ending has no pages, and is skipped.
@@ -169,7 +169,7 @@ def watch_memory(
 
 
 def read_free_memory_mb() -> int:
-    return parse_counter(read_small("/proc/meminfo"), b"MemAvailable:") * 1_024 // MEGABYTE
+    return _parse_counter(read_small("/proc/meminfo"), b"MemAvailable:") * 1_024 // MEGABYTE
 
 
 def build_usage_requests(free_mb: int, usages: Mapping[str, Usage]) -> Iterator[dict[str, str]]:
@@ -196,15 +196,15 @@ def take_sample(units: Mapping[str, str], groups: Path, proc: str = "/proc") -> 
     counts = {}
     processes = {}
     for service, unit in units.items():
-        group, has_slice = locate_group(groups, service, unit)
+        group, has_slice = _locate_group(groups, service, unit)
         with suppress(OSError):
             events = read_small(f"{group}/memory.events")
-            counts[service] = OomCounts(parse_counter(events, b"oom_kill"), parse_counter(events, b"oom"))
+            counts[service] = OomCounts(_parse_counter(events, b"oom_kill"), _parse_counter(events, b"oom"))
         if not (has_slice and service in counts):
-            sizes = list_process_sizes(group, proc)
+            sizes = _list_process_sizes(group, proc)
             processes.update({pid: Process(size_bytes // MEGABYTE, service) for pid, size_bytes, _ in sizes})
     # Last, since it rises before a victim ends.
-    return OomSample(parse_counter(read_small(f"{proc}/vmstat"), b"oom_kill"), counts, processes)
+    return OomSample(_parse_counter(read_small(f"{proc}/vmstat"), b"oom_kill"), counts, processes)
 
 
 def _read_service_units(units: Path) -> dict[str, str]:

@@ -33,7 +33,7 @@ def is_database(service: Service) -> bool:
     return service.container is not None and find_known_image(service.container.image).role is ImageRole.DATABASE
 
 
-def find_reason_to_stop(database: Service, restarted: Collection[str]) -> str:
+def _find_reason_to_stop(database: Service, restarted: Collection[str]) -> str:
     """Return why the database has to restart with these services, or an empty string if it can keep running.
 
     If it keeps running, the data for an undo is a snapshot of the running database: the state after a power cut at one
@@ -142,7 +142,7 @@ class Update:
         reasons: dict[Service, str] = {}
         for database in (service for service in services if service not in self.changed and is_database(service)):
             restarted = [service.name for service in services if reasons.get(service, True)]
-            reasons[database] = find_reason_to_stop(database, restarted)
+            reasons[database] = _find_reason_to_stop(database, restarted)
         return reasons
 
     @property

@@ -22,7 +22,7 @@ MOUNTS = ("", "unified/")
 PARENT = "picluster.slice"
 
 
-def find_slices() -> dict[str, str] | None:
+def _find_slices() -> dict[str, str] | None:
     """Return the number and nft's expression of each slice that exists, or None if the node has no groups of version 2."""
     lines = read_note("/proc/1/cgroup").split("\n")
     tops = [line.removeprefix("0::/").removesuffix("init.scope") for line in lines if _is_of_systemd(line)]
@@ -46,7 +46,7 @@ def _is_of_systemd(line: str) -> bool:
 
 def list_missing_slices(rule_lines: Iterable[str]) -> list[str]:
     """Return the slices that these lines of the rule file name, and that this node could have but lacks."""
-    if (present := find_slices()) is None:
+    if (present := _find_slices()) is None:
         return []
     return sorted({line.split(" ")[1] for line in rule_lines if line.startswith("slice picluster-")} - present.keys())
 
@@ -116,7 +116,7 @@ def _list_wanted_commands() -> list[str]:
         is_cut_off=any(
             read_note(f"{STATE}/reload.{name}").endswith(" failed") for name in running if f"reload.{name}" in notes
         ),
-        slices=find_slices(),
+        slices=_find_slices(),
         heard=read_note(NODE_ADDRESSES).split("\n"),
     )
     files = [RULES, *(f"{STATE}/ports.{name}" for name in running if f"ports.{name}" in notes)]

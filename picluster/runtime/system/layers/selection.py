@@ -63,7 +63,7 @@ def set_aside(layers: str, layer: str) -> None:
     os.rename(f"{layers}/{layer}", next(place for place in places if not os.path.lexists(place)))
 
 
-def replace_layer(layers: str) -> None:
+def _replace_layer(layers: str) -> None:
     """Set the current layer aside, and put an empty one in its place."""
     draft = begin_layer(layers, read_link(f"{layers}/{CURRENT}/key"))
     set_aside(layers, CURRENT)
@@ -180,7 +180,7 @@ def follow_request(name: str, *, has_layer: bool) -> None:
     layers = Pins(name) / PIN
     if os.path.exists(request := f"{FRESH_REQUESTS}/{name}"):
         if has_layer and has_files(layers):
-            replace_layer(layers)
+            _replace_layer(layers)
             say(f"{name} starts on a fresh layer. Its earlier one is set aside: picluster services kept")
         remove_file(request)
     note_layer_state(name, layers, is_on_card=has_layer and os.path.exists(f"{SET_ASIDE}/{name}/{ON_CARD}"))

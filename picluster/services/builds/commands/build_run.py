@@ -109,7 +109,9 @@ class BuildRun:
             try:
                 image = self._images.fetch_base_image(base.reference, pins, next(iter(outdated.candidates.values())))
             except ImageError as error:
-                advice = f". For its newest version, run: picluster update {source.build.app}" * (base.reference in pins)
+                advice = (
+                    f". For its newest version, run: picluster update {source.build.app}" if base.reference in pins else ""
+                )
                 raise PiclusterError(f"{place}: {base.reference} is not available: {error}{advice}") from error
             triggers = (json.loads(b"".join(image.parts[0].pieces())).get("config") or {}).get("OnBuild") or ()
             if not source.is_whole_context and any(map(READS_CONTEXT.match, triggers)):

@@ -46,7 +46,7 @@ LIMIT_TIME = ("timeout", "--kill-after=5", str(PODMAN_TIMEOUT_S))
 TIMED_OUT = 124
 
 
-def restore_podman_rules() -> None:
+def _restore_podman_rules() -> None:
     containers = _list_containers()
     rules = _list_rules() if containers else ""
     for container in containers:
@@ -97,7 +97,7 @@ route replace default dev eth0
 """
 
 
-def make_decoy() -> None:
+def _make_decoy() -> None:
     name = INTERFACE.name
     if not INTERFACE.exists():
         # Docker closes the ways through its machine only if it is the one that turns forwarding on.
@@ -114,7 +114,7 @@ def make_decoy() -> None:
     write_text("/proc/sys/net/ipv4/ip_forward", "1\n")
 
 
-def remove_decoy() -> None:
+def _remove_decoy() -> None:
     if INTERFACE.exists():
         run("ip", "link", "delete", INTERFACE.name)
         try_program("ip", "netns", "delete", NAMESPACE)
@@ -134,11 +134,11 @@ class _ContainerPart(threading.Thread):
     def run(self) -> None:
         try:
             with hold_lock("restore.lock"):
-                restore_podman_rules()
+                _restore_podman_rules()
                 if any(line.startswith("connected ") for line in read_note(RULES).split("\n")):
-                    make_decoy()
+                    _make_decoy()
                 else:
-                    remove_decoy()
+                    _remove_decoy()
         except Exception as error:
             self.error = error
 

@@ -43,7 +43,7 @@ DYING_S = 2.0
 KILLED = 128 + signal.SIGKILL
 
 
-def append_to_log(timed: TimedCommand, output: bytes) -> None:
+def _append_to_log(timed: TimedCommand, output: bytes) -> None:
     """Append a scheduled command's output to its container's log, in conmon's format.
 
     A failure is only printed: a full card must not stop a command, which may be the one that cleans up.
@@ -58,7 +58,7 @@ def append_to_log(timed: TimedCommand, output: bytes) -> None:
         print(f"the output cannot be kept: {error}", file=sys.stderr)
 
 
-def execute_timed_command(timed: TimedCommand) -> tuple[RunEnding, int]:
+def _execute_timed_command(timed: TimedCommand) -> tuple[RunEnding, int]:
     """Run the command in its container and log its output. Return how it has ended, and its exit code.
 
     It is killed at its timeout. Raises Failure, OSError or ValueError if it cannot be started.
@@ -97,12 +97,12 @@ def _copy_output(timed: TimedCommand, process: Process) -> bool:
             if not (output := os.read(process.stdout.fileno(), PIECE_BYTES)):
                 break
             writing_since_s = time.monotonic()
-            append_to_log(timed, output)
+            _append_to_log(timed, output)
             last_output = output
             if process.returncode is not None:
                 deadline_s += time.monotonic() - writing_since_s  # a slow card must not cost the last lines
     if not last_output.endswith(b"\n"):
-        append_to_log(timed, b"\n")
+        _append_to_log(timed, b"\n")
     return wait_for_exit(process, max(0.0, deadline_s - time.monotonic()))
 
 
@@ -123,7 +123,7 @@ POLL_S = 2.0
 ANSWERING = (ServiceState.RUNNING, ServiceState.UNHEALTHY)
 
 
-def find_place(service: str, node: str) -> AppLocation:
+def _find_place(service: str, node: str) -> AppLocation:
     """Ask the local agent where the service runs, as seen from `node`: here, elsewhere, nowhere, stopped or unknown.
 
     A service that runs everywhere counts as being on the first of its nodes by name.
@@ -147,7 +147,7 @@ def find_place(service: str, node: str) -> AppLocation:
     return AppLocation.NOWHERE if capture([SCRIPT, UnitStep.CHECK_PERMIT, service], None).code else AppLocation.HERE
 
 
-def was_started_before(service: str, monotonic_s: float) -> bool:
+def _was_started_before(service: str, monotonic_s: float) -> bool:
     """Tell whether the service's unit is active or starting, and was started before this monotonic time."""
     properties = "--property=ActiveState,InactiveExitTimestampMonotonic"
     lines = capture(["systemctl", "show", properties, container_unit_name(service)], None).output.split()
@@ -156,7 +156,7 @@ def was_started_before(service: str, monotonic_s: float) -> bool:
     return is_alive and int(unit["InactiveExitTimestampMonotonic"]) / US_PER_S < monotonic_s
 
 
-def await_turn(timed: TimedCommand, node: str, due_s: int) -> bool:
+def _await_turn(timed: TimedCommand, node: str, due_s: int) -> bool:
     """Wait until it is clear whether this node is to run the command that is due, and return whether it is.
 
     A missed run is recorded. If the app runs elsewhere, this node's old result is deleted. `due_s` is the scheduled minute,
@@ -166,21 +166,21 @@ def await_turn(timed: TimedCommand, node: str, due_s: int) -> bool:
     turn = RunDecider()
     was_here = False
     while True:
-        place = find_place(timed.service, node)
+        place = _find_place(timed.service, node)
         was_here |= place is AppLocation.HERE
         now_s = time.monotonic() - due_monotonic_s
-        decision = turn.decide(place, now_s, had_container=was_started_before(timed.service, due_monotonic_s))
+        decision = turn.decide(place, now_s, had_container=_was_started_before(timed.service, due_monotonic_s))
         if decision is not Decision.WAIT:
             break
         time.sleep(POLL_S)
     if place is AppLocation.ELSEWHERE:
         forget_result(timed.full_name)  # an old failure would count again when that node has rebooted
     if decision is Decision.SKIP and place is not AppLocation.STOPPED and (was_here or now_s > PATIENCE_S):
-        note_missed_run(timed, due_s)
+        _note_missed_run(timed, due_s)
     return decision is Decision.RUN
 
 
-def note_missed_run(timed: TimedCommand, due_s: int) -> None:
+def _note_missed_run(timed: TimedCommand, due_s: int) -> None:
     """Log that the run was missed, and store that for the notifier unless the command is due again within an hour.
 
     `due_s` is the minute for which the run was scheduled, in seconds since 1970.
@@ -188,7 +188,7 @@ def note_missed_run(timed: TimedCommand, due_s: int) -> None:
     run = TimedRun(timed.full_name, due_s, RunEnding.MISSED)
     if not any(is_due(timed, due_s + 60 * minutes) for minutes in range(1, 61)):
         write_result(run)
-    append_to_log(timed, f"{run.describe_ending()}\n".encode())
+    _append_to_log(timed, f"{run.describe_ending()}\n".encode())
 
 
 def is_due(timed: TimedCommand, minute_s: int) -> bool:
@@ -211,19 +211,19 @@ def main(command_file: str, node: str) -> None:
     """
     due_s = int(time.time()) // 60 * 60
     timed = from_plain(TimedCommand, json.loads(Path(command_file).read_bytes()))
-    if not (is_due(timed, due_s) and await_turn(timed, node, due_s)):
+    if not (is_due(timed, due_s) and _await_turn(timed, node, due_s)):
         return
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the command ends with this unit
     began_s = time.monotonic()
     try:
-        run = TimedRun(timed.full_name, due_s, *execute_timed_command(timed))
+        run = TimedRun(timed.full_name, due_s, *_execute_timed_command(timed))
     except KeyboardInterrupt:
         run = TimedRun(timed.full_name, due_s, RunEnding.INTERRUPTED)
     except (Failure, OSError, ValueError) as error:
-        append_to_log(timed, f"{error}\n".encode())
+        _append_to_log(timed, f"{error}\n".encode())
         run = TimedRun(timed.full_name, due_s, RunEnding.NOT_STARTED)
     write_result(run)
-    append_to_log(timed, f"{run.describe_ending()} ({time.monotonic() - began_s:.1f} s)\n".encode())
+    _append_to_log(timed, f"{run.describe_ending()} ({time.monotonic() - began_s:.1f} s)\n".encode())
 
 
 if __name__ == "__main__":
