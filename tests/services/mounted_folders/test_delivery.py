@@ -7,7 +7,6 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from picluster.services.mounted_folders.protocol import ImageComparison
 
 from picluster.controller.plan.node_results import add_update_results
 from picluster.controller.plan.report import Report
@@ -20,6 +19,7 @@ from picluster.runtime.system.mounts import folders
 from picluster.runtime.system.mounts.seeds import apply_seed
 from picluster.services.install.service_files import read_service_files, seed_name
 from picluster.services.mounted_folders.commands.delivery import FolderDelivery
+from picluster.services.mounted_folders.protocol import ImageComparison
 from picluster.services.mounted_folders.requests import CompareImages
 from picluster.services.mounted_folders.system.image_changes import compare_trees
 from picluster.services.updates.rollout import UpdateOutcome
