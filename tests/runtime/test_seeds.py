@@ -17,6 +17,7 @@ from picluster.runtime.system.mounts import folders, seeds
 from picluster.runtime.system.mounts.seed_marks import MARK, is_seed_new
 from picluster.runtime.system.mounts.seeds import NotDeliveredError, apply_seed
 from picluster.services.mounted_folders.layout import SeedLayout
+from picluster.services.mounted_folders.protocol import FolderOrder
 from picluster.services.mounted_folders.system import program
 from picluster.services.mounted_folders.system import source as source_module
 from picluster.services.mounted_folders.system.source import SeedSource
@@ -66,20 +67,20 @@ class Mount:
         self.own, self.theirs = top / name, top / "volume" / name
         write(self.own, dict(files) | ({"ballast": BALLAST} if is_large else {}))
 
-    def ask(self, do, listing, files=(), data=b""):
-        place = {"volume": str(self.top / "volume"), "is_copied": False, "path": self.name, "archive": ""}
-        order = place | {"do": do, "archive_digest": "new", "listing": listing.serialize().decode(), "files": files}
-        return json.loads(json.dumps(program.answer(order | {"archive": str(self.top / "none")}, io.BytesIO(data))))
+    def ask(self, listing, upload=None, data=b""):
+        volume, archive = str(self.top / "volume"), str(self.top / "none")
+        order = FolderOrder(volume, False, self.name, archive, "new", listing.serialize().decode(), upload)
+        return json.loads(json.dumps(program.answer(order, io.BytesIO(data))._asdict()))
 
     def prepare(self):
         """Return the conflicts and the archive, as `up` has them before the restart."""
         source = SeedSource(self.own, read_only=self.read_only, layout=self.layout)
         listing = parse_seed_archive(packed := source.pack()).listing or source.list_files()
-        self.status = self.ask("inspect", listing)
+        self.status = self.ask(listing)
         if listing.is_streamed and not self.status["conflicts"]:
             paths = self.status["missing"]
             data = b"".join(piece for path in paths for piece in source.read_file(path, listing.entries[path]))
-            self.ask("upload", listing, [(path, source.read_modified_time(path)) for path in paths], data)
+            self.ask(listing, [(path, source.read_modified_time(path)) for path in paths], data)
         return self.status["conflicts"], packed
 
     def start(self, packed):
@@ -194,7 +195,7 @@ def test_an_app_does_not_start_until_its_large_folder_is_there(tmp_path):
     assert seeds.main(str(tmp_path / "note"), str(tmp_path / "volume"), "conf", str(tmp_path / "archive"), 0) == 1
     listing = SeedSource(mount.own, read_only=False).list_files()
     with pytest.raises(ValueError, match="incomplete"):
-        mount.ask("upload", listing, [("index.html", 0), ("ballast", 0)], b"welcome" + BALLAST[:100])
+        mount.ask(listing, [("index.html", 0), ("ballast", 0)], b"welcome" + BALLAST[:100])
     with pytest.raises(NotDeliveredError):
         mount.start(packed)
     assert mount.up() == []

@@ -19,7 +19,7 @@ from picluster.services.mounted_folders.protocol import FolderOrder, FolderStatu
 PIECE_BYTES = 1 << 20
 
 
-def _answer(order: FolderOrder, stream: BinaryIO) -> FolderStatus:
+def answer(order: FolderOrder, stream: BinaryIO) -> FolderStatus:
     """Raises OSError and ValueError."""
     is_installed = hashlib.sha256(read_archive(order.archive)).hexdigest() == order.archive_digest
     if not (os.path.ismount if order.is_copied else os.path.isdir)(order.volume):
@@ -75,7 +75,7 @@ def _apply_if_unnoticed(folder: SeededFolder, listing: Listing, archive_digest: 
 def main(_arguments: Sequence[str]) -> int:
     try:
         order = FolderOrder(*json.loads(sys.stdin.buffer.readline()))
-        print(json.dumps(_answer(order, sys.stdin.buffer)), flush=True)
+        print(json.dumps(answer(order, sys.stdin.buffer)), flush=True)
     except (OSError, ValueError) as error:
         print(error, flush=True)
         return 1
