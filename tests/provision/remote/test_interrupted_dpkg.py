@@ -14,6 +14,7 @@ from picluster.power.remote import updates
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
+from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.apt import repair_dpkg
 from picluster.provision.remote.steps.dpkg import DpkgRecords
 from tests.needs import need
@@ -122,5 +123,5 @@ def test_a_package_whose_dependency_cannot_be_met_is_not_removed(system):
     build_repository(system.archive)
     shutil.rmtree(system.root / "var/lib/apt/lists")
     with pytest.raises(Failure, match="Packages need to be removed"):
-        repair_dpkg(system.context)
+        repair_dpkg(StepContext(system.node))
     assert DpkgRecords(system.node).installed == {"base": "2", "tool": "1"}
