@@ -243,7 +243,7 @@ def test_one_module_replaces_files() -> None:
         "cards/system/image_cache.py",
         "cards/system/image_file.py",
         "jobs/system/connection.py",
-        "provision/remote/card/repair.py",
+        "services/card/remote/repair.py",
         "provision/remote/steps/environment.py",
         "services/updates/system/files.py",
         "volumes/system/drbd.py",

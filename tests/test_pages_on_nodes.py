@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from picluster.core.node_stores import STORES, Fate
-from picluster.provision.remote.steps.restore import WHOLLY_OURS
+from picluster.provision.remote.steps.files import WHOLLY_OURS
 
 ROOT = Path(__file__).parents[1]
 OURS = re.compile(r'"(/(?:etc|opt|usr/local|var/lib|var/cache)/[\w./-]*picluster[\w./-]*)"')

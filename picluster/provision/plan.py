@@ -7,9 +7,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import asdict, replace
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Restore, Write
 from picluster.provision.remote.steps.images import LoadImage, RemoveImages
-from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.steps import Step
 from picluster.provision.versions import VersionChange

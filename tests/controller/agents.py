@@ -25,8 +25,7 @@ from picluster.failover.wire import Keyring
 from picluster.inventory import load
 from picluster.provision.nodes.pool import MAX_PARALLEL_NODES, NodePool
 from picluster.provision.nodes.shell import Answer, Shell
-from picluster.provision.remote.steps.files import Write
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import Restore, Write
 from picluster.provision.remote.steps.stores import DeleteStores
 from picluster.provision.remote.steps.system import Run, WriteStamp
 from picluster.provision.steps import Blob

@@ -14,8 +14,7 @@ from picluster.provision.node_context import Material
 from picluster.provision.plan import NodePlan
 from picluster.provision.remote.steps.apt import InstallPackages
 from picluster.provision.remote.steps.environment import MakeEnvironment
-from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Restore, Write
 from picluster.provision.remote.steps.system import Run, SetHostName, SetSysctl, WriteStamp
 from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.software.unit_files import read_unit_files

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.provision.facts import Facts
-from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.services.card.install import DamagedCard
 from picluster.services.card.places import LIBRARIES
+from picluster.services.card.remote.repair import DiscardDamage
 from tests.monitoring.doctor.faults import facts, findings
 
 UPGRADED = Facts(python="3.13.5", software_python="3.11")

@@ -23,8 +23,8 @@ from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Restore
 from picluster.provision.remote.steps.images import RemoveImages
-from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.remote.steps.stores import DeleteStores
 from picluster.provision.remote.steps.system import Run
 from picluster.provision.remote.steps.units import ChangeUnit

@@ -10,11 +10,10 @@ import os
 import signal
 import subprocess
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.timeout import limit_time
 
 QUERY_TIMEOUT_S = 10.0
 RUN_TIMEOUT_S = 600.0
@@ -30,6 +29,21 @@ BATCH_ENVIRONMENT = {
     # Ubuntu's would restart services after an installation, or ask which.
     "NEEDRESTART_SUSPEND": "1",
 }
+
+
+@contextmanager
+def limit_time(timeout_s: float, on_timeout: Callable[[], None]) -> Iterator[None]:
+    """Call `on_timeout` if the block takes longer than `timeout_s`. An exception that it raises interrupts the block.
+
+    A process has one such timer (man 2 setitimer), so blocks cannot be nested, and only the main thread can use it.
+    """
+    previous_handler = signal.signal(signal.SIGALRM, lambda _number, _frame: on_timeout())
+    signal.setitimer(signal.ITIMER_REAL, timeout_s)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, previous_handler)
 
 
 class CommandFailed(Failure):

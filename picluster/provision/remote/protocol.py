@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from io import BufferedIOBase
 from typing import Any
 
-from picluster.provision.remote.timeout import limit_time
+from picluster.provision.remote.commands import limit_time
 
 RECEIVING_S = 60
 """Seconds without data after which the sender of a blob is considered gone, so that the lock is released."""

@@ -20,13 +20,13 @@ from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.manifest import Entry
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.accounts import remove_group, remove_member, remove_user
 from picluster.provision.remote.steps.apt import record_new_packages, remove_packages
 from picluster.provision.remote.steps.environment import locate_build_directory
+from picluster.provision.remote.steps.files import restore_path
 from picluster.provision.remote.steps.images import remove_image
 from picluster.provision.remote.steps.kernel import read_sysctl, write_sysctl
-from picluster.provision.remote.steps.restore import restore_path
 from picluster.provision.remote.steps.stores import DeleteStores
+from picluster.provision.remote.steps.system import remove_group, remove_member, remove_user
 from picluster.provision.remote.steps.units import reload_units, restore_unit
 
 AGENT = "picluster.service"

@@ -6,12 +6,10 @@
     host_keys           verifies host keys by the cluster's own known_hosts
     host_key_policies   connects that check to paramiko, and verifies jump hosts by the user's known_hosts
     credentials         asks the user for passwords and passphrases, and remembers them
-    login               logs in by keys, or else by a password
     transport           provides the connection below a login, with timeouts
     login_errors        has the messages for failed and lost connections
     connect             opens connections, through jump hosts, and logs in
     command             runs one command on a node, with or without sudo
-    node_protocol       sends requests to the node program, and reads its answers
     shell               implements `picluster.provision.nodes.shell.Shell` on an open login
     openssh             makes the same login with OpenSSH's client, for terminals
 

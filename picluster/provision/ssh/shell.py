@@ -22,13 +22,22 @@ import paramiko
 from picluster.core.login_shell import join_words
 from picluster.errors import AccessError, LoginError, NotStartedError, SudoError, TrustError
 from picluster.provision.remote import COMMAND
-from picluster.provision.ssh.command import TAIL_BYTES, CommandTimeoutError, SshCommand, Sudo, wait_for_start
+from picluster.provision.ssh.command import (
+    LONGEST_ANSWER_BYTES,
+    LONGEST_LINE_BYTES,
+    TAIL_BYTES,
+    CommandTimeoutError,
+    LineSplitter,
+    NodeProgram,
+    SshCommand,
+    Sudo,
+    wait_for_start,
+)
 from picluster.provision.ssh.connect import OpenLogin, RouteConnector, UnreachableError
 from picluster.provision.ssh.credentials import Credentials
 from picluster.provision.ssh.host_key_policies import host_key_of
 from picluster.provision.ssh.host_keys import HostKeyVerifier, RefusedError
 from picluster.provision.ssh.login_errors import describe_session_failure
-from picluster.provision.ssh.node_protocol import LONGEST_ANSWER_BYTES, LONGEST_LINE_BYTES, LineSplitter, NodeProgram
 from picluster.provision.ssh.transport import DEFAULT_SSH_TIMEOUTS, SshTimeouts
 from picluster.provision.ssh.user_config import Route, SshTarget, UserSshConfig
 from picluster.provision.steps import Blob

@@ -11,11 +11,11 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
 from picluster.provision.plan import Change
-from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect, Service
 from picluster.services.card.places import LIBRARIES, UNIT
+from picluster.services.card.remote.repair import DiscardDamage
 
 TRIGGER = UNIT.replace(".service", ".path")
 VERIFIER = "picluster-verify.service"

@@ -21,8 +21,8 @@ from picluster.core.model.service_notes import format_start_check
 from picluster.core.unit_steps import UnitStep, format_runtime_command, format_step
 from picluster.provision.facts import Facts, FactsQuery, UnitFact
 from picluster.provision.plan import Change
+from picluster.provision.remote.steps.files import Restore
 from picluster.provision.remote.steps.images import RemoveImages
-from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.resources import HEADING, Dependency, TextFile

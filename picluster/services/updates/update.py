@@ -12,9 +12,8 @@ from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
-from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.files import Restore, Write
 from picluster.provision.remote.steps.images import LoadImage
-from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit
 from picluster.provision.steps import Step

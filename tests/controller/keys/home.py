@@ -18,8 +18,7 @@ from picluster.notifications.commands.stored_settings import save_notify_setting
 from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.provision.node_context import NodeImage
 from picluster.provision.plan import Plan
-from picluster.provision.remote.steps.files import Write
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import Restore, Write
 from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.secrets import make_secrets, open_secrets

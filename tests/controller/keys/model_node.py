@@ -21,9 +21,8 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.steps.apt import InstallPackages
 from picluster.provision.remote.steps.disks import FormatDisk
 from picluster.provision.remote.steps.environment import MakeEnvironment
-from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Restore, Write
 from picluster.provision.remote.steps.images import LoadImage, RemoveImages
-from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.remote.steps.stores import DeleteStores
 from picluster.provision.remote.steps.system import Run, SetHostName, WriteStamp
 from picluster.provision.remote.steps.units import ChangeUnit, RefreshUnit

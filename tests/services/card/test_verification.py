@@ -7,10 +7,9 @@ from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
 from picluster.provision.facts import FactsQuery
 from picluster.provision.remote.apply import execute_steps
-from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.provision.remote.facts import collect_facts
-from picluster.provision.remote.steps.files import Remove, Write
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import Remove, Restore, Write
+from picluster.services.card.remote.repair import DiscardDamage
 from picluster.services.card.system.verification import verify_files
 from tests.machines.cards.damage import DAMAGES, fill_with_zeros, lose
 from tests.provision.remote.stage import OWN, Pretended

@@ -14,13 +14,13 @@ import pytest
 from picluster.core.conditions.reasons import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, note_path
 from picluster.provision.remote.card.damage import read_damage
-from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import LINKS, STORE
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.steps import Blob
+from picluster.services.card.remote.repair import DiscardDamage
 from picluster.services.card.system.verification import verify_files, verify_images
 from tests.machines.cards.damage import DAMAGES
 from tests.services.containers import test_interrupted_loading

@@ -11,11 +11,11 @@ from picluster.controller.plan.node_planner import build_node_plan
 from picluster.core.unit_steps import RUNTIME
 from picluster.inventory import load
 from picluster.provision.node_context import CONTROLLERS, NodeImage, SourceFile
-from picluster.provision.remote.card.repair import DiscardDamage
 from picluster.provision.remote.steps.files import MakeDirectory, Write
 from picluster.provision.remote.steps.images import LoadImage, RemoveImages
 from picluster.provision.remote.steps.units import RefreshUnit
 from picluster.provision.steps import Blob
+from picluster.services.card.remote.repair import DiscardDamage
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import format_container_unit, image_link_path, image_marker_path
 from picluster.services.system.stored_images import find_paths_without_volume, read_tag_digest

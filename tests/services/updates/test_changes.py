@@ -19,9 +19,8 @@ from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import FileFact, UnitFact
 from picluster.provision.node_context import NodeImage, SourceFile
 from picluster.provision.plan import Plan
-from picluster.provision.remote.steps.files import Write
+from picluster.provision.remote.steps.files import Restore, Write
 from picluster.provision.remote.steps.images import LoadImage
-from picluster.provision.remote.steps.restore import Restore
 from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.remote.steps.units import RefreshUnit
 from picluster.provision.steps import Blob

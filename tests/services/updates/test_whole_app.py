@@ -10,8 +10,7 @@ from picluster.inventory.editing import add_volume_copy_to_inventory
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import FileFact
 from picluster.provision.plan import Change
-from picluster.provision.remote.steps.files import Write
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import Restore, Write
 from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.services.updates.trial import Trial, UnitState
 from tests.services.updates.test_changes import INVENTORY, installed

@@ -32,8 +32,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.places import INVENTORY
 from picluster.provision.remote.replicator import reload_replicator
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.files import put_file, put_link, write_content
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import Restore, put_file, put_link, write_content
 from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
 from picluster.services.migrations import is_older_unit
 from picluster.services.updates.addresses import move_to_present_address

@@ -10,8 +10,7 @@ import pytest
 
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import STATE
-from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Write, locate_temporary_file
-from picluster.provision.remote.steps.restore import Restore
+from picluster.provision.remote.steps.files import MakeDirectory, MakeLink, Remove, Restore, Write, locate_temporary_file
 from picluster.provision.steps import Step
 from tests.provision.remote.stage import OWN, Pretended
 
