@@ -71,17 +71,19 @@ class RequestEncoder:
         self._sent = FIRST_MODULES
 
     def encode(self, request: Mapping[str, Any]) -> bytes:
-        if lacking := tuple(name for name in request.get("modules", ()) if name not in self._sent):
-            request = {**request, "sources": base64.b64encode(_pack_modules(lacking, self._sent)).decode()}
+        lacking = tuple(name for name in request.get("modules", ()) if name not in self._sent)
+        if lacking and (packed := _pack_modules(lacking, self._sent)):
+            request = {**request, "sources": base64.b64encode(packed).decode()}
             self._sent += lacking
         return json.dumps(request).encode() + b"\n"
 
 
 @functools.cache
 def _pack_modules(modules: tuple[str, ...], sent: tuple[str, ...]) -> bytes:
-    """Return compressed JSON with the source of the modules and their imports by name, without all that `sent` brought."""
+    """Return compressed JSON with the source of the modules and their imports by name, without all that `sent` brought.
+    It is empty if nothing is left."""
     from picluster.provision.software.standalone import collect_sources  # noqa: PLC0415  daemons load this package
 
     known = collect_sources(*sent)
     sources = {name: source for name, source in sorted(collect_sources(*modules).items()) if name not in known}
-    return zlib.compress(json.dumps(sources).encode())
+    return zlib.compress(json.dumps(sources).encode()) if sources else b""

@@ -8,8 +8,8 @@
     credentials         asks the user for passwords and passphrases, and remembers them
     transport           provides the connection below a login, with timeouts
     login_errors        has the messages for failed and lost connections
-    connect             opens connections, through jump hosts, and logs in
-    command             runs one command on a node, with or without sudo
+    connect             opens connections, through jump hosts, and logs in by keys or a password
+    command             runs one command on a node, with or without sudo, and talks to the node program
     shell               implements `picluster.provision.nodes.shell.Shell` on an open login
     openssh             makes the same login with OpenSSH's client, for terminals
 

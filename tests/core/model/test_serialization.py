@@ -14,7 +14,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from picluster.core.model.serialization import from_plain, to_plain
+from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.serialization import LOCAL, Variant, from_plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState
 from picluster.inventory.files import read_inventory
 
@@ -116,3 +117,21 @@ def test_an_error_names_the_place_and_no_value(change, message) -> None:
     with pytest.raises(TypeError) as error:
         from_plain(Nested, to_plain(NESTED) | change)
     assert str(error.value) == message
+
+
+class Shape(Variant):
+    __slots__ = ()
+
+
+@frozen_dataclass
+class Circle(Shape):
+    radius: int
+    drawing: bytes = dataclasses.field(default=b"", metadata=LOCAL)
+
+
+def test_a_variant_keeps_its_class_and_a_local_field_stays_behind():
+    plain = to_plain([Circle(1, b"large")])
+    assert plain == [{"variant": "Circle", "radius": 1}]
+    assert from_plain(list[Shape], plain) == [Circle(1)]
+    with pytest.raises(TypeError, match="expected a known Shape"):
+        from_plain(Shape, {"variant": "Square"})
