@@ -1,4 +1,4 @@
-"""Tables for "Marked versions" and "wrong clocks" of docs/guides/backup.md. Dates are days from now."""
+"""Tables for "Marked versions" and "wrong clocks" of docs/reference/backup-rules.md. Dates are days from now."""
 
 from dataclasses import replace
 

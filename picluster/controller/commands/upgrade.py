@@ -3,9 +3,9 @@
     picluster upgrade               install this machine's version on every node
     picluster upgrade --dry-run     only show the plan
 
-From 0.10.0 on, the nodes are upgraded one at a time, and those that hold an address go last. If a node is unhealthy
-after its upgrade, or an app does not answer again, the others keep their version. An older cluster is upgraded in
-one go, and its apps stop meanwhile. After an interruption, run the command again. See docs/guides/nodes.md.
+The nodes are upgraded one at a time, and those that hold an address go last. If a node is unhealthy after its upgrade,
+or an app does not answer again, the others keep their version. A cluster that is more than one release behind is upgraded
+in one go, and its apps stop meanwhile. After an interruption, run the command again. See docs/guides/upgrade.md.
 
 This command updates picluster itself. `picluster update` looks for newer images of your apps, and
 `picluster system-update` updates the nodes' Debian packages.
