@@ -134,7 +134,6 @@ class NodeContext:
 
     @property
     def is_raspberry_pi(self) -> bool:
-        """Whether the node is a Raspberry Pi."""
         return is_raspberry_pi(self.facts)
 
     @property
@@ -155,12 +154,10 @@ class NodeContext:
 
     @property
     def wireless_interfaces(self) -> tuple[str, ...]:
-        """The names of the node's Wi-Fi interfaces."""
         return tuple(interface.name for interface in self.facts.interfaces if interface.wireless)
 
     @property
     def has_network_manager(self) -> bool:
-        """Whether NetworkManager is running on the node."""
         return self.is_unit_active(NETWORK_MANAGER)
 
     @property
@@ -189,7 +186,6 @@ class NodeContext:
         return any(not DEFAULT_AUTHORIZED_KEYS.intersection(paths) for paths in configured_paths)
 
     def is_unit_active(self, unit: str) -> bool:
-        """Return whether the node has reported this systemd unit as active."""
         unit_fact = self.facts.units.get(unit)
         return unit_fact is not None and unit_fact.active == "active"
 

@@ -105,12 +105,10 @@ class NodePlan:
 
     @property
     def steps(self) -> tuple[Step, ...]:
-        """The steps of all the node's changes, in order."""
         return tuple(step for change in self.changes for step in change.steps)
 
     @property
     def needs_reboot(self) -> bool:
-        """Whether any change takes effect only after a reboot."""
         return any(change.reboot for change in self.changes)
 
 
@@ -137,7 +135,6 @@ class Plan:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no node has changes or problems."""
         return not any(node.changes or node.problem for node in self.nodes)
 
     @property

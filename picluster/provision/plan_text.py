@@ -134,7 +134,6 @@ def _prefix_with_nodes(texts: Iterable[tuple[str, str]]) -> list[str]:
 
 
 def _group_nodes_by_text(texts: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
-    """Turn pairs of a node and a text into a mapping from each text to its nodes."""
     nodes_by_text: dict[str, list[str]] = {}
     for node, text in dict.fromkeys(texts):
         nodes_by_text.setdefault(text, []).append(node)
@@ -146,5 +145,4 @@ def _join_names(nodes: Sequence[str]) -> str:
 
 
 def _format_count(number: int, noun: str) -> str:
-    """Return a number with its noun in the singular or plural, such as `3 files`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"

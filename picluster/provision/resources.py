@@ -33,9 +33,7 @@ class Resource(Protocol):
     """One thing that a node should have."""
 
     @property
-    def question(self) -> FactsQuery:
-        """The query for the facts that this resource needs from the node."""
-        ...
+    def question(self) -> FactsQuery: ...
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the changes that give the node this resource, in order, or none if it has it already. Raises ProvisionError
@@ -120,7 +118,6 @@ class LineInFile:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the file that should contain the line."""
         return FactsQuery(files=(self.path,))
 
     @property
@@ -178,7 +175,6 @@ class KernelParameters:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the file with the kernel's command line."""
         return FactsQuery(files=(self.path,))
 
     @property
@@ -222,11 +218,9 @@ class Directory:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the directory's owner and mode."""
         return FactsQuery(folders=(self.path,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        """Yield a change if the directory is missing, or has the wrong owner or mode."""
         file = facts.files.get(self.path)
         reason = "missing" if file is None else _describe_wrong_permissions(file, self.mode, self.owner)
         if reason:
@@ -243,11 +237,9 @@ class Link:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the link's target."""
         return FactsQuery(links=(self.path,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        """Yield a change that makes the link if it is missing or leads elsewhere."""
         current_target = facts.links.get(self.path)
         if current_target != self.target:
             reason = "missing" if current_target is None else f"points to {current_target}"
@@ -274,7 +266,6 @@ class AbsentFile:
         return f"{self.path} absent"
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        """Yield a change that removes the file if the node still has it."""
         file = facts.files.get(self.path)
         if file is not None:
             diff = "" if self.secret else build_unified_diff(self.path, file.content or b"", b"")
@@ -312,7 +303,6 @@ def _decode_for_editing(path: str, file: FileFact | None) -> str:
 
 
 def _raise_not_editable(path: str) -> str:
-    """Raise ProvisionError for a file that is not text, or too long to be edited."""
     raise ProvisionError(f"{path} is not a text file or is too large to edit. Check it on the node")
 
 

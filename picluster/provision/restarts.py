@@ -53,7 +53,6 @@ class Effect:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the stamp that records this effect."""
         return FactsQuery(stamps=(self.stamp,))
 
     @property
@@ -180,7 +179,6 @@ class RetiredUnit:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the unit's file."""
         return FactsQuery(files=(self.path,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:

@@ -64,7 +64,6 @@ class HostName:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for /etc/hostname and /etc/hosts."""
         return FactsQuery(files=("/etc/hostname", "/etc/hosts"))
 
     @property
@@ -105,7 +104,6 @@ class TimeZone:
 
     @property
     def zone_file(self) -> str:
-        """The path of the time zone's file below /usr/share/zoneinfo."""
         return f"/usr/share/zoneinfo/{self.zone}"
 
     @property
@@ -142,7 +140,6 @@ class Locale:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the files that configure its locale."""
         return FactsQuery(
             files=("/etc/default/locale", "/etc/locale.conf", "/etc/locale.gen"), links=("/etc/default/locale",)
         )
@@ -211,7 +208,6 @@ class Sysctl:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the present value of this kernel setting."""
         return FactsQuery(sysctls=(self.name,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
@@ -231,7 +227,6 @@ class User:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for /etc/passwd."""
         return FactsQuery(files=("/etc/passwd",))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
@@ -253,7 +248,6 @@ class GroupMembership:
 
     @property
     def question(self) -> FactsQuery:
-        """The query that asks the node for the user's groups."""
         return FactsQuery(groups=(self.user,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
@@ -387,6 +381,5 @@ def _list_environments(facts: Facts, link: str) -> list[str]:
 
 
 def _file_content_of(facts: Facts, path: str) -> bytes:
-    """Return the content of a file as the node has reported it, or no bytes if it has not."""
     file = facts.files.get(path)
     return (file.content or b"") if file else b""

@@ -90,7 +90,6 @@ class Version:
 
     @property
     def images(self) -> tuple[str, ...]:
-        """The digests of this version's container images."""
         return _list_image_digests(self.parts)
 
     @property
@@ -207,7 +206,6 @@ class VersionChange:
 
 
 def stamp_name(service: str) -> str:
-    """Return the name of the stamp in which a node records a service's version."""
     return f"version-{service}"
 
 

@@ -127,7 +127,6 @@ class LiveWatcher(InterruptReporter):
         self._view = ProgressView(self.ledger)
 
     def tick(self) -> None:
-        """Redraw the live display."""
         self._view.draw()
 
     def answer(self, question: str, *, secret: bool) -> str:
@@ -137,7 +136,6 @@ class LiveWatcher(InterruptReporter):
         return ask_at_terminal(question, secret=secret)
 
     def clear_display(self) -> None:
-        """Remove the live display, so that other output can follow."""
         self._view.erase()
 
 

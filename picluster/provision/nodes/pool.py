@@ -200,7 +200,6 @@ class _Round(Generic[Value]):
         return outcomes
 
     def _start_waiting_nodes(self) -> None:
-        """Start a thread for each waiting node, as far as the pool's limit allows."""
         while self._waiting_nodes and len(self._last_heard_s) < self._pool.most:
             node = self._waiting_nodes.popleft()
             self._last_heard_s[node.name] = self._pool.now_s()

@@ -52,11 +52,9 @@ class Prompts:
         self._closed = False
 
     def emit(self, progress: Progress) -> None:
-        """Queue a node's progress message for the thread that has the terminal."""
         self.put(progress)
 
     def put(self, message: object) -> None:
-        """Queue a message of any type for the thread that has the terminal."""
         self._queue.put(message)
 
     def ask(self, question: str, *, secret: bool = True) -> str:

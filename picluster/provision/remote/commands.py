@@ -107,7 +107,6 @@ class Commands:
         has_timed_out = False
 
         def kill_on_timeout() -> None:
-            """Record the timeout, and kill the program with its process group."""
             nonlocal has_timed_out
             has_timed_out = True
             with suppress(ProcessLookupError):
@@ -129,5 +128,4 @@ class Commands:
 
 
 def _describe_exit(code: int) -> str:
-    """Return `exit code N`, or `signal N` for a negative return code."""
     return f"exit code {code}" if code > 0 else f"signal {-code}"

@@ -53,7 +53,6 @@ class Node:
         return self.locate(path).read_bytes().decode(errors="replace").strip("\0 \n\t")
 
     def state_path(self, name: str) -> Path:
-        """Return the path of `name` in picluster's state directory, /var/lib/picluster."""
         return self.locate(f"{STATE}/{name}")
 
     def read_users(self) -> dict[str, int]:

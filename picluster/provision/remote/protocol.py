@@ -124,7 +124,6 @@ class ControllerChannel(Controller):
         self.send("failed", error=error, **({} if self._step is None else {"step": self._step}))
 
     def report_end(self) -> None:
-        """Tell the controller that the request has been answered completely."""
         self._step = None
         self.send("end")
 

@@ -84,7 +84,6 @@ def _plan_package_removal(context: StepContext, entries: Sequence[Entry]) -> tup
 
 
 def _plan_entry_undo(context: StepContext, entry: Entry) -> tuple[str, Callable[[], bool]]:
-    """Return the label and the function of the step that undoes one manifest entry."""
     undo_entry = UNDO_FUNCTIONS[entry["kind"]]
     return f"{entry['kind'].replace('_', ' ')} {entry['name']}", lambda: undo_entry(context, entry)
 

@@ -54,7 +54,6 @@ def download_wheel(library: str, version: str, platform: Platform, directory: Pa
 
 
 def _explain_pip_failure(error_output: str) -> str:
-    """Return a short phrase that says why pip has failed, judged by its error output."""
     lines = [line.strip() for line in error_output.splitlines() if line.strip()]
     if any("No module named pip" in line for line in lines):
         return "pip is not installed for this Python"

@@ -318,7 +318,6 @@ class NodeProgram:
         raise AccessError(f"the program on the node exited early (exit code {code}): {error_output or 'no message'}")
 
     def close(self) -> None:
-        """Close the program's SSH channel, which makes it end."""
         self._command.close()
 
     def _read_lines(self) -> Iterator[bytes]:

@@ -41,7 +41,6 @@ class Password:
         return hash(self._text)
 
     def __repr__(self) -> str:
-        """Return a placeholder that does not show the password."""
         return "Password()"
 
 

@@ -76,7 +76,6 @@ def _abbreviate_home(file: Path) -> str:
 
 
 def _read_text(file: Path) -> str:
-    """Return the text of a file, or an empty string if it cannot be read."""
     try:
         return decode(file.read_bytes(), str(file), lenient=True).text
     except OSError:

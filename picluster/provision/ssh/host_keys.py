@@ -57,7 +57,6 @@ class HostKeyVerifier:
         """The number of keys that the user was asked about."""
 
     def list_key_types(self, node: str) -> tuple[str, ...]:
-        """Return the types of the host keys that are known for the node, the best first."""
         return list_node_key_types(self._read_known_hosts(), node, self._card_keys)
 
     def prepare_for_openssh(self, node: str) -> None:
@@ -128,7 +127,6 @@ class HostKeyVerifier:
         return KnownHosts.parse("\n".join(line for line in self._read_lines() if not line.endswith(UNSEEN_KEY_COMMENT)))
 
     def _read_lines(self) -> list[str]:
-        """Return the lines of the known_hosts file, or none if it is missing."""
         try:
             with _FILE_IN_USE:
                 content = self.known_hosts.read_bytes()
@@ -149,7 +147,6 @@ class HostKeyVerifier:
         self._write_file(KnownHosts.parse("".join(f"{line}\n" for line in lines)).add(node, key).text)
 
     def _write_file(self, text: str) -> None:
-        """Replace the content of the known_hosts file atomically."""
         with _FILE_IN_USE:
             self.known_hosts.touch(mode=0o600)
             replace_file(self.known_hosts, text.encode("utf-8", errors="surrogateescape"))

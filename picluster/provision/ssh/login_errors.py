@@ -143,7 +143,6 @@ def _describe_authentication_failure(
 
 
 def _describe_disconnect(transport: WatchedTransport) -> str:
-    """Return a phrase that says why an established connection has ended."""
     if transport.farewell is not None:
         return f"the server closed it{_quote_server_reason(transport)}"
     match transport.ending:

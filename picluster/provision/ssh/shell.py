@@ -293,7 +293,6 @@ class SshShell:
         self._login.ends.close()
 
     def _ensure_program(self) -> NodeProgram:
-        """Return the node program, and start it as root first if it is not running."""
         if self._program is None or not self._program.is_running:
             with self._translate_errors():
                 sudo = self._prepare_sudo() if self._route.user != ROOT else None

@@ -49,7 +49,6 @@ class KnownHosts:
 
     @property
     def text(self) -> str:
-        """The content of the known_hosts file."""
         return "".join(f"{line}{self.line_end}" for line in self.lines)
 
     def keys_of(self, name: str) -> tuple[HostKey, ...]:
@@ -57,7 +56,6 @@ class KnownHosts:
         return tuple(entry.key for entry in self._parse_entries() if name in entry.names)
 
     def names_of(self, key: HostKey) -> tuple[str, ...]:
-        """Return the names of all nodes that are known with this key."""
         return tuple(dict.fromkeys(name for entry in self._parse_entries() if entry.key == key for name in entry.names))
 
     def add(self, name: str, key: HostKey) -> KnownHosts:

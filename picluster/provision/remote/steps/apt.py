@@ -132,7 +132,6 @@ def _select_present_packages(context: StepContext, entries: Sequence[Entry]) -> 
 
 
 def _select_missing_packages(packages: DpkgRecords, names: Collection[str]) -> list[str]:
-    """Return those of the names that are not installed."""
     return [name for name in names if name not in packages.installed]
 
 

@@ -196,7 +196,6 @@ def _is_on_device(signature: Entry, entry: Entry) -> bool:
 
 
 def _walk_devices(entry: Entry) -> Iterator[Entry]:
-    """Yield an entry of lsblk, and all partitions and other devices below it."""
     yield entry
     for child in entry.get("children") or ():
         yield from _walk_devices(child)

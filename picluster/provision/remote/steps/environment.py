@@ -77,7 +77,6 @@ class MakeEnvironment(Step):
 
 
 def locate_build_directory(environment: Path) -> Path:
-    """Return the path of the temporary directory in which a virtual environment is built."""
     return environment.with_name(f".{environment.name}.part")
 
 

@@ -241,7 +241,6 @@ def _correct_permissions(context: StepContext, path: str, real_path: Path, mode:
 
 
 def _read_permissions(path: Path) -> tuple[int, int, int]:
-    """Return the mode, user ID and group ID of a path."""
     status = path.lstat()
     return stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
 

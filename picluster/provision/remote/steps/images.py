@@ -189,12 +189,10 @@ def remove_image(context: StepContext, entry: Entry) -> bool:
 
 
 def _has_image(context: StepContext, image_id: str) -> bool:
-    """Return whether Podman has the image with this ID."""
     return context.node.commands.ask("podman", "image", "exists", image_id) is not None
 
 
 def _list_directory(directory: Path) -> Iterable[Path]:
-    """Return the entries of a directory, or none if it does not exist."""
     return directory.iterdir() if directory.is_dir() else ()
 
 

@@ -37,5 +37,4 @@ def lacks_module(node: Node, name: str) -> bool:
 
 
 def _locate_sysctl(node: Node, name: str) -> Path:
-    """Return the file below /proc/sys for a kernel setting."""
     return node.locate(f"/proc/sys/{name.translate(DOTS_AND_SLASHES)}")
