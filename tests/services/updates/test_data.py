@@ -10,6 +10,7 @@ import pytest
 from picluster.errors import VolumeError
 from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.system.data import CopiedFiles, SnapshotData, choose_version_for_data
+from picluster.volumes.system.data_versions import read_version_mark
 from tests.loops import MISSING
 from tests.volumes.system.pi import Pi
 
@@ -108,6 +109,30 @@ def test_the_undo_of_a_mirror_is_not_repeated_on_what_the_other_node_wrote(mirro
     (folder / "file").write_text("weeks later")
     here.undo()
     assert (folder / "file").read_text() == "weeks later"
+
+
+@pytest.mark.needs("root")
+def test_an_undone_mirror_has_no_mark_of_the_trial(mirror):
+    folder, here, _ = mirror
+    here.undo()
+    assert read_version_mark(folder) == ""
+
+
+@pytest.mark.needs("root")
+def test_a_mirror_that_keeps_its_new_data_is_marked_and_can_be_rolled_back(mirror):
+    folder, here, _ = mirror
+    for name in ("before-earlier", "rolled-back-earlier"):
+        (here.kept / name).mkdir()
+    here.keep_new()
+    assert here.has_new_data()
+    assert sorted(path.name for path in here.kept.iterdir()) == [here.saved.name, "rolled-back-earlier"]
+
+    rollback = replace(UPDATE, id="second", rolls_back="first", data_from=UPDATE.saved_name)
+    back = CopiedFiles(UpdateVolume("diary", str(folder), mirrored=True), rollback, here.kept.parent)
+    back.begin_trial()
+    assert ((folder / "file").read_text(), back.is_on_trial()) == ("old", True)
+    back.undo()
+    assert ((folder / "file").read_text(), read_version_mark(back.saved)) == ("new", "")
 
 
 @pytest.mark.needs("root")
