@@ -17,6 +17,7 @@ from importlib import metadata
 from io import BytesIO
 from pathlib import Path
 
+import packaging
 import pytest
 
 import picluster
@@ -221,7 +222,8 @@ node = Facts(architecture="arm64", python="3.11.2", libc="2.36")
 for wheel in collect_agent_wheels({"pi": node}, None, print)["pi"]:
     print(wheel.name)
 """
-    lines = say(installed, "python", "-c", program, XDG_CACHE_HOME=str(tmp_path)).splitlines()
+    (tmp_path / "packaging").symlink_to(Path(packaging.__file__).parent)  # a controller has it, and a node does not
+    lines = say(installed, "python", "-c", program, XDG_CACHE_HOME=str(tmp_path), PYTHONPATH=str(tmp_path)).splitlines()
     assert lines[-1] == f"zeroconf-{ZEROCONF}-py3-none-any.whl"
     assert lines[-3] == f"ifaddr-{VERSIONS['ifaddr']}-py3-none-any.whl"
     assert any("pip is not installed for this Python" in line for line in lines)
