@@ -232,6 +232,8 @@ class TrialOptions:
     """No other node has tried the update yet, so it is watched for the whole `watch_s`."""
     keep: bool = False
     """The new version stays even if it fails, so it is not watched after its first answer."""
+    unattended: bool = False
+    """Nobody waits for the update, so its rehearsal takes its time."""
 
     def as_arguments(self) -> tuple[str, ...]:
         return tuple(name for name in self.__match_args__ if getattr(self, name))

@@ -97,7 +97,10 @@ class Rollout:
         who: str,
         pause: Callable[[float], None],
         confirm: Callable[[str], bool] = lambda _question: False,
+        *,
+        is_unattended: bool = False,
     ) -> None:
+        self._is_unattended = is_unattended
         self._pool = pool
         self._inventory = inventory
         self._who = who
@@ -158,7 +161,9 @@ class Rollout:
         """
         trial_nodes = list(tried or self._find_trial_nodes(group, nodes)[0])
         untried_nodes = list(nodes)
-        options = TrialOptions(rehearse=rehearses, unsaved=not outcome.undoes, keep=not outcome.undoes)
+        options = TrialOptions(
+            rehearse=rehearses, unsaved=not outcome.undoes, keep=not outcome.undoes, unattended=self._is_unattended
+        )
         for name in trial_nodes:
             result = tried[name] if tried else self._run_trial(group, name, outcome, options)
             if result.verdict is TrialEnding.UNSAVED:

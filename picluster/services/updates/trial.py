@@ -48,6 +48,8 @@ UNCHECKED_S = 10
 """A database without a check may still refuse clients for this long after its start."""
 FRESH_S = 2
 """How often a trial has a health check repeated, whatever its interval is."""
+BRIEF_WATCH_S = 1
+"""How long a rehearsal that somebody waits for goes on after the last first answer."""
 NOTICING_S = 5
 """How long a program may take to end, after it did not reach its database."""
 ERROR_PAGE_S = 60
@@ -147,6 +149,15 @@ class Trial:
         """
         container = self.service.container
         return container is not None and bool(container.oneshot or container.ready)
+
+    @property
+    def can_be_asked(self) -> bool:
+        return self.ask is not None or self.is_ready_when_active
+
+    def shorten_watch(self) -> None:
+        """Watch the service only for `BRIEF_WATCH_S`, unless only time can show that it works."""
+        if self.can_be_asked:
+            self.watch_s = min(self.watch_s, BRIEF_WATCH_S)
 
     def observe(self, now_s: float, unit: UnitState) -> str:
         """Advance the trial with the unit's present state, and run the service's check if it is active.

@@ -142,7 +142,9 @@ def test_after_a_failed_rehearsal_a_container_restarts_only_to_admit_a_proxy_tha
     site = 'door_ports = ["9000"]\n[addresses.proxy]\naddress = "{}"\n[sites]\naddress = "proxy"\n'
     site += '[sites."a.home"]\nservice = "wiki"\nport = 9000\n'
     pi = pi_with(app("wiki") + site.format("192.0.2.60"))
-    monkeypatch.setattr(update_rehearsal, "rehearse_update", lambda *_arguments: TrialResult(TrialEnding.REFUSED))
+    monkeypatch.setattr(
+        update_rehearsal, "rehearse_update", lambda *_arguments, **_options: TrialResult(TrialEnding.REFUSED)
+    )
     pi.stage(services=app("wiki") + site.format(proxy))
     assert pi.attempt(rehearse=True).verdict is TrialEnding.REFUSED
     pi.wait(2)

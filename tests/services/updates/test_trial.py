@@ -201,3 +201,17 @@ def test_a_check_with_a_long_interval_is_repeated_and_the_last_result_is_from_th
 def test_a_poll_falls_on_the_end_of_the_last_watch(answers_s, now_s, pause_s):
     trials = [Trial(HOME, None, 10, "", answers_s=one) for one in answers_s]
     assert compute_poll_pause_s(trials, now_s) == pause_s
+
+
+@cases(
+    "service, ask, passed_s",
+    {
+        "it has a check": (HOME, lambda: "", 1),
+        "it has a ready command": (replace(HOME, container=Container("db:1", ready=("true",))), None, 1),
+        "it cannot be asked": (HOME, None, 5),
+    },
+)
+def test_a_brief_rehearsal_ends_a_second_after_the_answer(service, ask, passed_s):
+    trial = Trial(service, ask, 5, "")
+    trial.shorten_watch()
+    assert next(now_s for now_s in range(9) if not trial.observe(now_s, NEW) and trial.has_passed) == passed_s

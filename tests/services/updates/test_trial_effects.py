@@ -320,7 +320,8 @@ def test_a_successor_follows_when_the_data_has_arrived(pi, monkeypatch, arrives_
 
 @pytest.mark.parametrize("verdict", [TrialEnding.REFUSED, TrialEnding.PROVEN, None])
 def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, verdict):
-    def rehearse(_update, _report, _pages):
+    def rehearse(_update, _report, _pages, *, is_awaited):
+        assert is_awaited
         if verdict is None:
             raise OSError("no room")
         return TrialResult(verdict, notes=("rehearsed",))
@@ -335,6 +336,16 @@ def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, ve
         assert_settled(pi, "old", "old")
     else:
         assert_settled(pi, "new", "old new")
+
+
+@pytest.mark.parametrize("unattended", [False, True])
+def test_an_unattended_update_is_rehearsed_at_length(pi, monkeypatch, unattended):
+    def rehearse(*_arguments, is_awaited):
+        return TrialResult(TrialEnding.PROVEN if is_awaited else TrialEnding.REFUSED)
+
+    monkeypatch.setattr(update_rehearsal, "rehearse_update", rehearse)
+    pi.stage(with_data=False)
+    assert (pi.attempt(rehearse=True, unattended=unattended).verdict is TrialEnding.REFUSED) is unattended
 
 
 @pytest.mark.parametrize("has_backup", [True, False])

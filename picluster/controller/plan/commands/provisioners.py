@@ -118,7 +118,14 @@ class ProvisionerFactory:
         return replace(material, erasable=self._erasure.list_confirmed_disks(inventory))
 
     def _configure_updates(self, settings: UpSettings, inventory: Inventory) -> Updates:
-        rollout = Rollout(self._session.pool, inventory, identify_controller(), time.sleep, self._confirm)
+        rollout = Rollout(
+            self._session.pool,
+            inventory,
+            identify_controller(),
+            time.sleep,
+            self._confirm,
+            is_unattended=settings.is_unattended,
+        )
         only = _list_updated_services(settings, inventory) if settings.keeps_versions else None
         return Updates(
             UpdatePlanner(inventory.services, only),

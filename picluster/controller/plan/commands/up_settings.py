@@ -42,6 +42,8 @@ class UpSettings:
     rehearses: bool = True
     undoes: bool = True
     """Whether an update that fails is taken back."""
+    is_unattended: bool = False
+    """Whether nobody waits for the run. Rehearsals then take their full time, and a failed update is always notified."""
     guards_edits: bool = True
     """Whether the edit is judged, and an interrupted one is finished. Only services that the Pis run can do without."""
     installed: InstalledServices = field(default_factory=InstalledServices)

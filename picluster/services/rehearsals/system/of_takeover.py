@@ -47,6 +47,7 @@ from picluster.services.rehearsals.system.second_copy import SecondCopy, describ
 from picluster.services.rehearsals.system.snapshots import create_temporary_snapshots, find_rehearsal_obstacle
 from picluster.services.system.health_checks import run_health_check
 from picluster.services.system.reported_version import read_reported_version
+from picluster.services.updates.trial import BRIEF_WATCH_S
 from picluster.volumes.system.btrfs import PLACE
 
 CONFIGURATION = Path("/etc/picluster/agent.toml")
@@ -95,7 +96,9 @@ def _rehearse_and_record(slot: RehearsalSlot, inventory: Inventory, node: str, p
         last if last and last.rehearsal.version == version else RehearsalRecord(rehearsal, machine, now_s, now_s)
     )
     write_records(records.replace_record(replace(interim_record, begun_s=now_s), subjects))
-    takeover = TakeoverRehearsal(slot, inventory, node, rehearsal)
+    takeover = TakeoverRehearsal(
+        slot, inventory, node, rehearsal, WATCH_S if last else BRIEF_WATCH_S
+    )  # `up` waits for the first
     is_asked = bool((reported := find_node_rehearsal(parts[0], node)) and reported.is_asked)
     try:
         rehearsal = retry_on_setup_error(partial(takeover.rehearse, parts[0].name), print, time.sleep)
@@ -119,11 +122,14 @@ def _rehearse_and_record(slot: RehearsalSlot, inventory: Inventory, node: str, p
 class TakeoverRehearsal:
     """One rehearsal of a takeover. Its result is `blank` with the findings filled in."""
 
-    def __init__(self, slot: RehearsalSlot, inventory: Inventory, node: str, blank: Rehearsal) -> None:
+    def __init__(
+        self, slot: RehearsalSlot, inventory: Inventory, node: str, blank: Rehearsal, watch_s: float = WATCH_S
+    ) -> None:
         self._slot = slot
         self._inventory = inventory
         self._node = node
         self._blank = blank
+        self._watch_s = watch_s
         self.ports: list[Port] = []
         """The ports of the node that the app needs, as far as they are known."""
 
@@ -196,7 +202,7 @@ class TakeoverRehearsal:
         with create_temporary_snapshots(group.volumes) as place:
             copy = SecondCopy(self._slot, self._inventory, group.services, place)
             guard = _make_guard(self._slot, group, snapshot)
-            return copy.simulate_takeover(WATCH_S, silent_services, guard, taken_ports)
+            return copy.simulate_takeover(self._watch_s, silent_services, guard, taken_ports)
 
     def _has_moved_its_known_port(self, service: Service) -> bool:
         """Tell whether the running service is silent at a port that its settings do not name, and its image usually has."""

@@ -108,12 +108,17 @@ class SecondCopy:
         """The count of restarts and the time of the next, for each unit that the executor would restart."""
 
     def start_once(
-        self, watch_s: float, say: Callable[[str], None], working_pages: Sequence[WorkingPage] = ()
+        self,
+        watch_s: float,
+        say: Callable[[str], None],
+        working_pages: Sequence[WorkingPage] = (),
+        *,
+        is_brief: bool = False,
     ) -> CopyResult:
         """Start the copies without any restart, watch them for up to `watch_s`, remove them, and return the result.
 
         This is for data and versions that are in doubt: a second start may skip the migration that has failed. `say`
-        receives progress messages.
+        receives progress messages. For `is_brief`, see `Trial.shorten_watch`.
         """
         self._remove_leftovers(say)
         with self._install_temporarily():
@@ -121,6 +126,8 @@ class SecondCopy:
             trials = create_trials(
                 self._list_copies(), progress, watch_s, restarts=False, ask=self._run_check, working_pages=working_pages
             )
+            for trial in trials.values() if is_brief else ():
+                trial.shorten_watch()
             return self._run_trials(trials, progress, lambda: None)
 
     def simulate_takeover(
@@ -149,7 +156,7 @@ class SecondCopy:
                 trial.crashes_allowed = count_allowed_restarts(trial.service, is_alone=len(trials) == 1)
                 if trial.service.restart:
                     self._restarts[unit] = (0, math.inf)
-                if not trial.ask and not trial.is_ready_when_active:  # only time shows that it works
+                if not trial.can_be_asked:  # only time shows that it works
                     trial.watch_s = min(UNCHECKED_S, trial.service.watch_s)
             return self._run_trials(trials, progress, guard)
 

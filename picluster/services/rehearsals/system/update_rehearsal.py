@@ -34,13 +34,17 @@ WATCH_S = 5
 REPEATS = 2
 
 
-def rehearse_update(update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage]) -> TrialResult:
+def rehearse_update(
+    update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage], *, is_awaited: bool
+) -> TrialResult:
     """Run the update's new version on a snapshot of the data, and return the verdict; `IDLE` if it cannot be rehearsed.
 
     A rehearsal that has given way or could not be set up is repeated. Raises PiclusterError or OSError. `say` receives
     progress messages.
     """
-    attempt = partial(retry_on_setup_error, partial(_rehearse_once, update, say, working_pages), say, time.sleep)
+    attempt = partial(
+        retry_on_setup_error, partial(_rehearse_once, update, say, working_pages, is_awaited=is_awaited), say, time.sleep
+    )
     for _ in range(REPEATS):
         try:
             return attempt()
@@ -49,7 +53,9 @@ def rehearse_update(update: UpdateRecord, say: Callable[[str], None], working_pa
     return attempt()
 
 
-def _rehearse_once(update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage]) -> TrialResult:
+def _rehearse_once(
+    update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage], *, is_awaited: bool
+) -> TrialResult:
     """Rehearse the new version, and if it fails, the earlier one for comparison.
 
     The verdict is `PROVEN` if the new version works, and `REFUSED` if only the earlier one does. It is `IDLE`, with a note,
@@ -61,16 +67,18 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None], working_pag
     group = group_of(inventory.services, changed[0].name)
     skip_note = f"{' and '.join(dict.fromkeys(service.app_name for service in changed))} cannot be rehearsed"
 
-    def run_copies(services: Sequence[Service], items: Sequence[Item], pages: Sequence[WorkingPage]) -> CopyResult:
+    def run_copies(
+        services: Sequence[Service], items: Sequence[Item], pages: Sequence[WorkingPage], *, is_brief: bool
+    ) -> CopyResult:
         """Start copies of the services once on fresh snapshots, with the files and images in `items`, and return the
         result."""
         with reserve_rehearsal_slot() as slot, create_temporary_snapshots(group.volumes) as place:
             judged = [service for service in services if service.name not in update.excused]
-            return SecondCopy(slot, inventory, judged, place, items).start_once(WATCH_S, say, pages)
+            return SecondCopy(slot, inventory, judged, place, items).start_once(WATCH_S, say, pages, is_brief=is_brief)
 
     if obstacle := _find_update_obstacle(group):
         return TrialResult(TrialEnding.IDLE, notes=(f"{skip_note}, since {obstacle}",))
-    ending = run_copies(group.services, update.new, working_pages)
+    ending = run_copies(group.services, update.new, working_pages, is_brief=is_awaited)
     if not ending.reason:
         return TrialResult(TrialEnding.PROVEN)
     say(f"{ending.reason}; rehearsing the earlier version for comparison")
@@ -89,7 +97,7 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None], working_pag
     if need := find_new_need(earlier, group.services):
         return TrialResult(TrialEnding.IDLE, notes=(f"{skip_note} because {need} now",))
     # A page that needs the network must not excuse a crash.
-    if run_copies(earlier, (), working_pages if ending.code is None else ()).reason:
+    if run_copies(earlier, (), working_pages if ending.code is None else (), is_brief=False).reason:
         return TrialResult(
             TrialEnding.IDLE, notes=(f"{skip_note} because an offline copy fails with the earlier version too",)
         )

@@ -210,7 +210,7 @@ class Updater:
         running = self._files.list_running_versions(update)
         baseline = Baseline(running, bystanders, visit_running_pages([*running, *bystanders], [*services, *bystanders]))
         if options.rehearse and not reloads and services[0].run is RunMode.ONCE:
-            rehearsal = self._rehearse(update, baseline.pages)
+            rehearsal = self._rehearse(update, baseline.pages, options)
             if rehearsal.verdict is TrialEnding.REFUSED:
                 with self._files.hold_lock():
                     self._files.conclude(update, Side.OLD)
@@ -268,14 +268,14 @@ class Updater:
             known = {view.name for view in views if view.app == update.app}
             restart_services([part for part in _exclude_stopped(services, views) if not update.app or part.name in known])
 
-    def _rehearse(self, update: UpdateRecord, working_pages: Sequence[WorkingPage]) -> TrialResult:
+    def _rehearse(self, update: UpdateRecord, working_pages: Sequence[WorkingPage], options: TrialOptions) -> TrialResult:
         """Run the new version on a snapshot of the data, and return the result. An error becomes the verdict `IDLE` with a
         note."""
         from picluster.services.rehearsals.system.update_rehearsal import rehearse_update  # noqa: PLC0415  each start loads this module
 
         self._report_progress(f"rehearsing the new version of {_describe_subject(update)} on a snapshot of its data")
         try:
-            return rehearse_update(update, self._report_progress, working_pages)
+            return rehearse_update(update, self._report_progress, working_pages, is_awaited=not options.unattended)
         except ERRORS as error:
             return TrialResult(TrialEnding.IDLE, notes=(f"{_describe_subject(update)} could not be rehearsed: {error}",))
 
