@@ -82,3 +82,9 @@ def test_the_commands_for_nodes_load_no_library_that_nodes_lack() -> None:
     lines = ("services ps", "services stop a", "services restart a", "volumes check a", "backup", "restore a", "standby")
     statements = (f"parse_line({line.split()[0]!r}, {line.split()[1:]!r})" for line in lines)
     assert not loaded_by("status", *statements) & {"rich", "yaml", "paramiko", "cryptography"}
+
+
+def test_a_command_on_the_nodes_loads_no_steps() -> None:
+    loaded = loaded_by("status", "parse_line('run', ['true'])")
+    assert "picluster.provision.commands.run" in loaded
+    assert [name for name in loaded if name.startswith("picluster.provision.remote.steps")] == []

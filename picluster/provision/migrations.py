@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from picluster.errors import OlderClusterError
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.plan import Change
-from picluster.provision.remote.steps.files import Remove
-from picluster.provision.remote.steps.system import Run
-from picluster.provision.remote.steps.units import ChangeUnit
 from picluster.provision.software.wheels import is_older
 from picluster.provision.steps import Step
+
+if TYPE_CHECKING:
+    from picluster.provision.plan import Change
 
 NEIGHBOUR = "0.10.0"
 """The oldest release whose nodes share a cluster with this one."""
@@ -60,6 +60,11 @@ def refuse_older_release(node: str, shell: Shell) -> None:
 
 def plan_removal_of_leftovers(facts: Facts) -> Iterator[Change]:
     """`facts` answer `LEFTOVERS`. The node's services have to be stopped."""
+    from picluster.provision.plan import Change  # noqa: PLC0415  every login loads this module, and needs no steps
+    from picluster.provision.remote.steps.files import Remove  # noqa: PLC0415  as above
+    from picluster.provision.remote.steps.system import Run  # noqa: PLC0415  as above
+    from picluster.provision.remote.steps.units import ChangeUnit  # noqa: PLC0415  as above
+
     for path in (path for path in LEFTOVERS.secrets if path in facts.files):
         steps: list[Step] = []
         if path not in RETIRED_FILES:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from picluster.agent.install.agent import INVENTORY
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, list_inventories
+from picluster.provision.remote.places import INVENTORY
 
 NODE_INVENTORY = Path(INVENTORY)
 
