@@ -77,6 +77,7 @@ def _list_updates() -> int:
 
 def _measure_layers() -> int:
     """Print the sizes of the directories in the layers of the running containers as JSON."""
+    from picluster.core.model.serialization import to_plain  # noqa: PLC0415  as above
     from picluster.inventory.files import read_inventory  # noqa: PLC0415  as above
     from picluster.monitoring.doctor.evidence import COPY  # noqa: PLC0415  as above
     from picluster.provision.remote import failure, node  # noqa: PLC0415  as above
@@ -84,7 +85,8 @@ def _measure_layers() -> int:
     from picluster.services.layers.usage import locate_layers  # noqa: PLC0415  as above
 
     try:
-        print(json.dumps({"usage": measure_layers(node.Node(), locate_layers(read_inventory(Path(COPY)).services))}))
+        usage = measure_layers(node.Node(), locate_layers(read_inventory(Path(COPY)).services))
+        print(json.dumps({"usage": to_plain(usage)}))
     except (failure.Failure, OSError, PiclusterError, ValueError):
         return EXIT_NO_PERMISSION
     return INSPECT_EXIT_OFFSET

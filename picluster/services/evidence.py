@@ -10,7 +10,8 @@ from picluster.errors import PiclusterError
 from picluster.monitoring.doctor.evidence import ExaminedNode, Gatherer
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.services.layers.usage import DirectoryUsage, InspectLayerUsage
+from picluster.services.layers.remote.layer_usage import DirectoryUsage
+from picluster.services.layers.usage import inspect_layer_usage
 
 
 @frozen_dataclass
@@ -24,7 +25,7 @@ def measure_layers(inventory: Inventory, examined: ExaminedNode, shell: Shell) -
     running = {view.name for view in views if examined.node in view.active_on}
     services = [service for service in inventory.services if service.layer and service.name in running]
     try:
-        return NodeLayers(send(shell, InspectLayerUsage(services))) if services else None
+        return NodeLayers(send(shell, inspect_layer_usage(services))) if services else None
     except PiclusterError as error:
         return NodeLayers({}, str(error))
 

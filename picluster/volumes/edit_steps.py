@@ -1,10 +1,9 @@
-"""Has nodes carry out the steps of `picluster.controller.edits.remote.carry`."""
+"""Has nodes carry out a step of an edit, or hold services back for a restore."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
-from typing import ClassVar
+from collections.abc import Callable, Sequence
 
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import Node
@@ -13,47 +12,19 @@ from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.requests import RemoteRequest
+from picluster.provision.nodes.requests import Call, call
 from picluster.provision.software.unit_files import read_runtime_programs
+from picluster.volumes.remote.awaited_restores import HeldService, await_restores
 
 
-class EditStep(RemoteRequest[None]):
-    """One step of `picluster.controller.edits.remote.carry`."""
-
-    do = "edit"
-    step: ClassVar[str]
-    who: str
-    """The node names this controller to others while it holds the lock."""
-
-    def message(self) -> Mapping[str, object]:
-        return {"step": self.step, **super().message()}
-
-
-class GiveUpFolders(EditStep):
-    """Let services start although these folders have lost their data."""
-
-    step = "give_up"
-    paths: tuple[str, ...]
-
-
-class AwaitRestores(EditStep):
+def request_awaiting(who: str, held: Sequence[Service] = (), released: Sequence[Service] = ()) -> Call[None]:
     """Keep some services from starting until their data is restored, and release others."""
-
-    step = "await"
-    held: Sequence[Service] = ()
-    released: Sequence[Service] = ()
-
-    def message(self) -> Mapping[str, object]:
-        return {
-            "step": self.step,
-            "who": self.who,
-            "hold": {service.name: (service.unit, _build_drop_in(service.name)) for service in self.held},
-            "programs": dict(read_runtime_programs()) if self.held else {},
-            "release": [service.name for service in self.released],
-        }
+    holds = [HeldService(service.name, service.unit, _build_drop_in(service.name)) for service in held]
+    programs = dict(read_runtime_programs()) if held else {}
+    return call(await_restores, who, holds, [service.name for service in released], programs)
 
 
-def run_edit_step(pool: NodePool, nodes: Sequence[Node], step_for: Callable[[str], EditStep], doing: str = "") -> None:
+def run_edit_step(pool: NodePool, nodes: Sequence[Node], step_for: Callable[[str], Call[None]], doing: str = "") -> None:
     """Send each node the step that `step_for` returns for its name. Raises ProvisionError if any node fails. `doing` names
     the activity for the progress display."""
     if not nodes:

@@ -95,8 +95,8 @@ def back_up_note(desk, size_bytes=4):
 
 def list_kept(desk):
     """The folders that `services kept` offers to restore as the whole volume."""
-    volume = {"name": "home", "path": str(desk.data), "is_copied": False, "folders": []}
-    return [path for path, piece in kept._find_kept_folders(Node(), volume) if piece["folders"] == [""]]
+    volume = kept.VolumePlace("home", str(desk.data), is_copied=False)
+    return [piece.path for piece in kept._find_kept_folders(Node(), volume) if piece.folders == [""]]
 
 
 def test_data_that_has_outgrown_the_repository_is_set_aside_and_outlasts_backups_and_restores(desk, card):

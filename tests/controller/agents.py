@@ -29,6 +29,7 @@ from picluster.provision.remote.steps.files import Restore, Write
 from picluster.provision.remote.steps.stores import DeleteStores
 from picluster.provision.remote.steps.system import Run, WriteStamp
 from picluster.provision.steps import Blob
+from picluster.services.volume_data.remote.kept import KeptPieces
 from tests.controller.shells import Exchanging, Heard
 from tests.support.calls import answer_with, name_called, read_steps
 
@@ -230,8 +231,8 @@ class _Shell(Exchanging):
         if request["do"] == "call" and name_called(request) == "collect_facts":
             yield from answer_with(self._machine.facts(self._agents.holder()))
             return
-        if request["do"] == "kept":
-            yield {"kind": "kept", "pieces": [], "unseen": []}
+        if request.get("function", "").endswith(":list_kept_data"):
+            yield from answer_with(KeptPieces([], []))
             return
         for number, step in enumerate(read_steps(request)):
             self._agents.locked(partial(self._machine.apply_steps, step))

@@ -19,7 +19,7 @@ import picluster
 from picluster.controller.cluster.commands.node_replace import describe_other_losses
 from picluster.controller.cluster.retirement import delete_secrets
 from picluster.controller.commands.reset import describe_remaining_data
-from picluster.controller.edits.requests import RememberVolumes
+from picluster.controller.edits.remote.notes import record_removed_volumes
 from picluster.controller.emptying.commands.survey import fetch_holdings, survey_data_left_behind
 from picluster.core.model.containers import Volume
 from picluster.core.node_stores import BACKUPS, BUILD_CACHE, BUILD_CONTEXTS, OWNER, REPLICAS, STORES, Fate, identify_entry
@@ -29,6 +29,7 @@ from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps, undo_provisioning
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.requests import call
 from picluster.provision.remote.places import RECORDS
 from picluster.provision.remote.steps.files import Write
 from picluster.provision.remote.steps.stores import BUILD_LOCK
@@ -203,7 +204,10 @@ def unmount_replicas(pi):
 def test_the_data_of_a_removed_app_is_named_and_deleted(home, tmp_path, monkeypatch, capsys):
     unmount_replicas(home.pi1)
     before = list_gone(home.other)
-    send(home.pi1, RememberVolumes("me", {"shop": Volume("shop", "/srv/shop", ("pi1",), 10)}, (), {"shop": ["shop-web"]}))
+    send(
+        home.pi1,
+        call(record_removed_volumes, "me", {"shop": Volume("shop", "/srv/shop", ("pi1",), 10)}, (), {"shop": ["shop-web"]}),
+    )
     delete_data(home, tmp_path, monkeypatch, "shop")
     assert (list_gone(home.shop), list_gone(home.other)) == (select(Fate.DATA, Fate.LOG), before)
     deleted, _, kept = capsys.readouterr().out.partition("✓")
@@ -226,7 +230,12 @@ def test_files_of_a_container_whose_volume_is_unknown_go_only_by_its_own_name(ho
 
 def test_a_container_that_got_another_volume_keeps_its_files(home, tmp_path, monkeypatch):
     unmount_replicas(home.pi1)
-    send(home.pi1, RememberVolumes("me", {"shop": Volume("shop", "/srv/shop", ("pi1",), 10)}, (), {"shop": ["shop-2-web"]}))
+    send(
+        home.pi1,
+        call(
+            record_removed_volumes, "me", {"shop": Volume("shop", "/srv/shop", ("pi1",), 10)}, (), {"shop": ["shop-2-web"]}
+        ),
+    )
     before = list_gone(home.other)
     delete_data(home, tmp_path, monkeypatch, "shop", HEAD + APP.format("shop-2", REPLICATED))
     assert list_gone(home.other) == before

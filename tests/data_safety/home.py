@@ -17,15 +17,12 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from picluster.controller.edits.remote import carry
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import AccessError, DataLostError, VolumeError
 from picluster.inventory import load
-from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.versions import Version, stamp_name
-from picluster.services.volume_data.remote import kept
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.remote import holdings
 from picluster.volumes.rules.lineage import Holding
@@ -34,6 +31,7 @@ from picluster.volumes.system.btrfs import LINEAGE, VolumeFiles
 from picluster.volumes.system.data_versions import check_version
 from tests.data_safety import oracle
 from tests.data_safety.oracle import Data, Fault, Oracle, app_of
+from tests.support.calls import answer_directly, name_called
 
 NAMES = ("pi1", "pi2", "pi3")
 PLACE, SSD = "/var/lib/picluster-volumes", "/mnt/ssd"
@@ -187,16 +185,13 @@ class Pi:
         return []
 
     def talk(self, request, _blobs=()):
-        request = json.loads(json.dumps(request))
         with self.home.lock:
-            answers = []
-            try:
-                self.home.tick(self)
-                serve = {"holdings": holdings, "kept": kept}.get(request["do"], carry).serve
-                serve(SimpleNamespace(send=lambda _kind, **found: answers.append(found)), self.node, request)
-            except Failure as failure:
-                return [{"kind": "failed", "error": str(failure)}]
-        return [{**found, "free": dict.fromkeys(found.get("free", ()), 10**11)} for found in json.loads(json.dumps(answers))]
+            self.home.tick(self)
+            [answer] = answer_directly(self.node, request)
+        if name_called(request) == "report_holdings" and "value" in answer:
+            found = answer["value"]["found"]
+            found["free"] = dict.fromkeys(found["free"], 10**11)
+        return [answer]
 
     def close(self):
         pass

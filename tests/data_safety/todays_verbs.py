@@ -8,7 +8,7 @@ from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.versions import VolumeContent
 from picluster.controller.cluster.commands.node_replace import describe_other_losses
 from picluster.controller.cluster.installed_inventory import find_installed_services
-from picluster.controller.edits.requests import ReleaseUnits
+from picluster.controller.edits.remote.carry import release_units
 from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.controller.recovery import procedure
 from picluster.controller.recovery.decision import has_steps
@@ -22,8 +22,9 @@ from picluster.controller.recovery.surviving_state import (
 from picluster.errors import BackupError, PiclusterError, ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import call
 from picluster.provision.versions import CONSENT, Version
-from picluster.volumes.edit_steps import AwaitRestores
+from picluster.volumes.edit_steps import request_awaiting
 from picluster.volumes.remote import folders
 from picluster.volumes.remote.holdings import RECORDS
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
@@ -186,7 +187,7 @@ class Actions:
 
     def hold_services(self, held, released):
         for name in {*held, *released}:
-            send(self._pi(name), AwaitRestores("recover", held.get(name, ()), released.get(name, ())))
+            send(self._pi(name), request_awaiting("recover", held.get(name, ()), released.get(name, ())))
 
     def _up(self, names, only, lost):
         inventory, content = self._merged()
@@ -202,7 +203,7 @@ class Actions:
 
     def drop_journals(self, nodes):
         for name in nodes:
-            send(self._pi(name), ReleaseUnits("recover", ()))
+            send(self._pi(name), call(release_units, "recover", ()))
 
     def write_inventory(self, found, decision):
         copies = [(volume.name, rescue.node) for rescue in decision.rescues_with_work for volume in rescue.new_copies]

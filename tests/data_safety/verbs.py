@@ -9,7 +9,7 @@ from picluster.backup.restoring import choose_target_volumes
 from picluster.backup.versions import Version as Backup
 from picluster.backup.versions import flag_possible_loss, order_versions
 from picluster.controller.edits.guard import EditGuard
-from picluster.controller.edits.holdings import read_holdings, runners
+from picluster.controller.edits.holdings import request_holdings, runners
 from picluster.controller.plan.node_results import add_update_results
 from picluster.controller.plan.report import Report
 from picluster.core.model.serialization import to_plain
@@ -17,6 +17,7 @@ from picluster.errors import BackupError, PiclusterError, ProvisionError, Volume
 from picluster.inventory.groups import group_services_by_data
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.install.service_resources import LIST, unit_entry
@@ -108,7 +109,7 @@ class Verbs:
         return NodePool(self.home.open, Heard().prompts())
 
     def holdings(self, pi, paths=()):
-        return read_holdings(pi.talk({"do": "holdings", "paths": list(paths)})[-1])
+        return send(pi, request_holdings(list(paths)))
 
     def up(self, inventory, text, limit=NAMES, *, only=(), updates=True, shows=True, **more):
         """Returns whether the nodes that answer have got it. `more` is for the guard."""

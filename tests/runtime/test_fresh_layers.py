@@ -56,7 +56,7 @@ def list_kept(app):
     node = Node(str(app.podman.script.root))
     node.locate("/volume").unlink(missing_ok=True)
     node.locate("/volume").symlink_to(app.volume)
-    return node, [piece for _, piece in find_layers(node, ["/volume"], {"app": {"/": "/_layers/app/current/files"}})]
+    return node, list(find_layers(node, ["/volume"], {"app": {"/": "/_layers/app/current/files"}}))
 
 
 @contextmanager
@@ -83,8 +83,8 @@ def test_the_notice_of_0_9_has_the_id_of_the_layer_until_that_is_restored_or_del
     for _ in range(2):
         app.run("test ! -e /note")
         node, [piece] = list_kept(app)
-        assert [(reason.code, reason.value(1)) for reason in read_note(app)] == [(Code.FRESH_LAYER, piece["id"])]
-    forget_notice(node, Path(piece["files"]).parent)
+        assert [(reason.code, reason.value(1)) for reason in read_note(app)] == [(Code.FRESH_LAYER, piece.id)]
+    forget_notice(node, piece.files.parent)
     assert read_note(app) == ()
     app.run(":")
     assert read_note(app) == ()
@@ -97,7 +97,7 @@ def test_the_layers_of_trials_of_0_9_stay_listed_through_updates(app):
     assert app.run("cat /note").endswith("is set aside: picluster services kept\nmine\n")
     for mode in "bcd":
         app.run(":", mode)
-    notes = [file.read_text() for piece in list_kept(app)[1] for file in Path(piece["files"]).glob("note")]
+    notes = [file.read_text() for piece in list_kept(app)[1] for file in piece.files.glob("note")]
     assert sorted(notes) == ["failed", "interrupted"]
 
 
@@ -110,8 +110,7 @@ def test_each_layer_of_0_9_outlasts_the_updater_and_can_be_restored(app, layer):
     _delete_replaced_layers([SimpleNamespace(layer=True, locate_layer_files=lambda: (volume, "_layers/app/current/files"))])
     app.run("test ! -e /note")
     node, [piece] = list_kept(app)
-    wish = {"folders": piece["folders"], "directory": "/", "layers": {"app": {"/": "/_layers/app/current/files"}}}
-    stage_files(node, piece, app.volume, app.volume / "incoming", wish)
+    stage_files(node, piece, app.volume / "incoming", {"/": "/_layers/app/current/files"}, piece.folders, "/")
     assert (app.volume / "incoming/0/note").read_text() == "upload"
 
 
@@ -169,4 +168,4 @@ def test_a_layer_of_0_7_that_does_not_fit_waits_for_the_owner_and_then_stays_on_
         request(app)
         app.run(f"test ! -e /{name}; head -c 1000000 /dev/zero >/data/rows", mounts='"data/rows:/data"')
         [piece] = list_kept(app)[1]
-        assert Path(piece["files"], name).stat().st_size == 3_000_000
+        assert Path(piece.files, name).stat().st_size == 3_000_000

@@ -1,7 +1,5 @@
 """A container whose volume cannot hold a layer keeps its files on the card. These use the real Podman and overlays."""
 
-from pathlib import Path
-
 from picluster.core.conditions.reasons import Code
 from picluster.runtime.layer_places import SET_ASIDE
 from picluster.services.layers.remote.fresh_layers import LayerPlace, measure_layer
@@ -62,7 +60,7 @@ def test_the_layer_is_offered_for_deletion_only_when_no_unit_uses_it(app):
         unit = app.podman.script.write("etc/systemd/system/container-app.service", '["layer", "/v/./_layers/app", ""]')
         assert list_kept(app)[1] == []
         unit.write_text('StandardInputText=["layer", "", ""]')
-        assert [Path(piece["files"]) for piece in list_kept(app)[1]] == [locate_card(app) / "current/files"]
+        assert [piece.files for piece in list_kept(app)[1]] == [locate_card(app) / "current/files"]
 
 
 def test_the_owner_can_measure_and_replace_the_layer(app):

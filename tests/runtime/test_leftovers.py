@@ -93,11 +93,10 @@ def test_what_was_removed_is_listed_and_can_be_restored(tmp_path):
         write(files, {"/app/state/next.pid": b"1000\n"})
         remove_leftovers("app", f"{tmp_path}/srv/./_layers/app")
     node, folder = Node(tmp_path), "/_layers/app/current/files"
-    request = {"layers": {"app": {"/": folder}}, "folders": [folder], "directory": "/"}
-    pieces = [piece for _, piece in find_layers(node, ["/srv"], request["layers"])]
+    pieces = list(find_layers(node, ["/srv"], {"app": {"/": folder}}))
     assert len(pieces) == 2, "a crash loop adds only one"
-    [piece] = (piece for piece in pieces if Path(piece["files"], "app/patients").exists())
-    stage_files(node, piece, tmp_path / "srv", staged := tmp_path / "staged", request)
+    [piece] = (piece for piece in pieces if Path(piece.files, "app/patients").exists())
+    stage_files(node, piece, staged := tmp_path / "srv/staged", {"/": folder}, [folder], "/")
     assert {path: (staged / f"0{path}").read_bytes() for path in numbers} == numbers
     assert stat.S_IMODE((staged / "0/app/patients").stat().st_mode) == 0o710
 

@@ -1,6 +1,6 @@
 """The layer of a renamed container, with the real Podman and overlays."""
 
-from picluster.controller.edits.remote.carry import record_renames
+from picluster.controller.edits.remote.notes import record_renames
 from picluster.provision.remote.node import Node
 from tests.runtime.test_layers import app, pytestmark  # noqa: F401
 
@@ -13,7 +13,7 @@ def rename_to_app(app, *names):  # noqa: F811
     for folder in app.volume.glob("_*/app"):
         folder.rename(folder.with_name(names[0]))
     for old, new in zip(names, (*names[1:], "app"), strict=True):
-        record_renames(Node(str(app.podman.script.root)), {"old_names": {new: old}})
+        record_renames(Node(str(app.podman.script.root)), "me", {new: old})
 
 
 def test_it_follows_two_renames_with_the_folder_around_a_database(app):  # noqa: F811
@@ -26,7 +26,7 @@ def test_it_follows_two_renames_with_the_folder_around_a_database(app):  # noqa:
 def test_it_follows_an_undo_and_is_kept_if_the_settings_change(app):  # noqa: F811
     app.run("echo mine >/note")
     app.podman.script.stand_in("systemctl", "echo inactive")
-    record_renames(Node(str(app.podman.script.root)), {"old_names": {"journal": "app"}})
+    record_renames(Node(str(app.podman.script.root)), "me", {"journal": "app"})
     app.layers.rename(app.layers.with_name("journal"))
     app.run("test ! -e /note", mode="b")
     assert [file.read_text() for file in app.layers.glob("old-*/files/note")] == ["mine\n"]

@@ -15,8 +15,8 @@ from picluster.services.logs.remote.reader import PRESENT, Query
 from picluster.services.rehearsals.results import CopyResult, judge_failure
 from picluster.services.updates.record import TrialEnding, TrialResult
 from picluster.services.updates.rollout import UpdateOutcome, describe_failure
-from picluster.volumes.kept_descriptions import KIND_DESCRIPTIONS
-from picluster.volumes.kept_requests import KeptPiece
+from picluster.services.volume_data.kept_data import KIND_DESCRIPTIONS
+from picluster.services.volume_data.remote.kept import KeptPiece
 from tests.controller.edits.test_layers_follow import PHOTOS, WEB, judge
 from tests.controller.edits.test_renames import app
 from tests.controller.recovery.test_decision import found, said

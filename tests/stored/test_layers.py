@@ -36,7 +36,7 @@ def adopt_layers(app, image):
 
 
 def read_notes(pieces):
-    return sorted(file.read_text().strip() for piece in pieces for file in Path(piece["files"]).glob("note"))
+    return sorted(file.read_text().strip() for piece in pieces for file in piece.files.glob("note"))
 
 
 @pytest.mark.parametrize("release", list_releases("layers")[1:])
@@ -50,5 +50,5 @@ def test_a_container_finds_its_files_and_the_other_layers_are_listed(app, releas
 
 def test_a_layer_that_0_7_0_has_set_aside_is_listed(tmp_path):
     node = Node(str(unpack("layers", "0.7.0", tmp_path, "node")))
-    pieces = [piece for _, piece in find_layers(node, [], {"app": {"/": "/_layers/app/current/files"}})]
-    assert (read_notes(pieces), [piece["volume"] for piece in pieces]) == (["card"], ["app"])
+    pieces = list(find_layers(node, [], {"app": {"/": "/_layers/app/current/files"}}))
+    assert (read_notes(pieces), [piece.container for piece in pieces]) == (["card"], ["app"])

@@ -158,12 +158,15 @@ def restore_on_node(
     If a recovery has held the service back until this restore, it is released on the other nodes too.
     """
     from picluster.provision.commands.ssh_session import identify_controller  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.volumes.edit_steps import AwaitRestores, run_edit_step  # noqa: PLC0415  as above
+    from picluster.volumes.edit_steps import (  # noqa: PLC0415  as above
+        request_awaiting,
+        run_edit_step,
+    )
 
     with hold_service_on_node(data_nodes, service, node, listings) as (identity, then_start):
         report = data_nodes.ask_node(replace(request, identity=identity, then_start=then_start), node)
     if report.was_awaited and service.run is RunMode.ONCE:
-        release = AwaitRestores(
+        release = request_awaiting(
             identify_controller(), released=group_of(data_nodes.inventory.services, service.name).services
         )
         run_edit_step(data_nodes.pool, data_nodes.select_nodes(listings.keys() - {node}), lambda _node: release)

@@ -16,8 +16,9 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.places import RECORDS, VOLUMES_ROOT, read_json_note
 from picluster.provision.versions import Version as InstalledVersion
-from picluster.volumes.remote import earlier_images, folders
-from picluster.volumes.rules.admission import Source, Stamp, Verdict, admit
+from picluster.volumes.remote import awaited_restores, earlier_images, folders
+from picluster.volumes.rules.admission import Source, StartVerdict, admit
+from picluster.volumes.rules.data_marks import DataStamp
 from picluster.volumes.rules.record import read_record
 from picluster.volumes.rules.snapshots import next_snapshot_name, sort_snapshot_names, turn_of
 from picluster.volumes.system.btrfs import VolumeFiles
@@ -42,7 +43,7 @@ class DataStamps:
         A version of a folder that is not the volume would hide the real versions.
         """
         with _translate_mark_errors():
-            if service.name in folders.list_awaiting_services(self._node):
+            if service.name in awaited_restores.list_awaiting_services(self._node):
                 raise BackupError(f"{service.name} needs recovery, so it is not backed up. Run picluster recover")
             for volume in (volume for volume in service.volumes if not volume.is_copied):
                 if code := find_folder_refusal(self._node, volume.path):
@@ -97,9 +98,9 @@ class DataStamps:
         program = build_admission_program(self._read_installed_version(service), self._node.state_path("stamps"))
         source = Source(
             version.id,
-            Stamp(earlier_images=tuple(image for content in version.contents for image in content.earlier_images)),
+            DataStamp(earlier_images=tuple(image for content in version.contents for image in content.earlier_images)),
         )
-        if admit(program, None, [source], version.id if is_agreed else "").verdict is Verdict.LATER:
+        if admit(program, None, [source], version.id if is_agreed else "").verdict is StartVerdict.LATER:
             problem = f"this backup was written by a newer version of {service.name} than the one installed"
             override_command = f"picluster restore {service.name} --id {version.short_id} --any-version"
             raise BackupError(
@@ -140,7 +141,7 @@ class DataStamps:
     def release_awaited_services(self, services: Sequence[str]) -> bool:
         """Let these services start again if a recovery has held them back here for their restore. Return whether it had."""
         with _translate_mark_errors():
-            was_held = folders.release_awaiting_services(self._node, list(services))
+            was_held = awaited_restores.release_awaiting_services(self._node, list(services))
             if was_held:
                 self._node.commands.run("systemctl", "daemon-reload")
         return was_held

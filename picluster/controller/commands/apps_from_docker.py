@@ -15,9 +15,8 @@ from picluster.apps.moves.commands.move_in import list_arriving_apps, move_in, r
 from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.old_proxy import GroupMember, group_apps_behind_retiring_proxies
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.controller.edits.holdings import EditSituation
+from picluster.controller.edits.holdings import EditSituation, request_holdings
 from picluster.controller.edits.moved_apps import judge_origins, list_installed_apps
-from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.report import Report
 from picluster.core.app_marks import AppMark, AppPlace, advise_on_lost_host, describe_refusal
 from picluster.core.texts.amounts import join_with_and
@@ -57,7 +56,7 @@ class ArrivingApps:
         PiclusterError for an outdated inventory, which is all that a dry run checks."""
         session = self._session
         outcomes = session.pool.run_on_each(
-            session.inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking"
+            session.inventory.nodes, lambda _, shell: send(shell, request_holdings()), ASK_S, "asking"
         )
         holdings = {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
         situation = EditSituation(session.inventory, holdings, frozenset())

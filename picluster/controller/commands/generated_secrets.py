@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from picluster.backup.secrets import SecretMakers, prepare_backup_material
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import request_holdings
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
@@ -47,7 +47,7 @@ def refuse_second_backup_password(session: Session, inventory: Inventory) -> Non
     file = session.secrets.directory / "backup/password"
     if inventory.backup is None or file.exists():
         return
-    outcomes = send_quietly(session.pool, inventory.nodes, GetHoldings(), ASK_S).values()
+    outcomes = send_quietly(session.pool, inventory.nodes, request_holdings(), ASK_S).values()
     if any(outcome.value and outcome.value.inventory and outcome.value.inventory.backup for outcome in outcomes):
         raise PiclusterError(
             f"the Pis already make backups, but {file} is missing. Copy the secrets from the computer that set up the "

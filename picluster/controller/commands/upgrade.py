@@ -26,8 +26,7 @@ from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption
 from picluster.controller.commands.up_run import PlannedRound, UpRun
 from picluster.controller.edits.guard import ANSWER_S
-from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import Holdings, request_holdings
 from picluster.controller.plan.applying import stops_the_agent
 from picluster.controller.plan.commands.installed_services import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
@@ -80,7 +79,7 @@ def _choose_upgrade(session: Session, settings: UpSettings) -> UpRun:
     """An unfinished edit may be that of an interrupted upgrade in one go."""
 
     def ask(_node: Node, shell: Shell) -> tuple[str, Holdings]:
-        return send(shell, FindOlderRelease()), send(shell, GetHoldings())
+        return send(shell, FindOlderRelease()), send(shell, request_holdings())
 
     outcomes = session.pool.run_on_each(session.inventory.nodes, ask, ANSWER_S, "asking", quietly=True)
     answers = {name: outcome.value for name, outcome in outcomes.items() if outcome.value}

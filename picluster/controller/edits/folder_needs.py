@@ -9,14 +9,9 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
-from picluster.volumes.rules.admission import Admission, Need, Source, Verdict, admit
-from picluster.volumes.rules.uncopied_folders import (
-    Folder,
-    FolderNeed,
-    build_folder_need,
-    build_folder_source,
-    list_uncopied_volumes,
-)
+from picluster.volumes.rules.admission import Admission, Need, Source, StartVerdict, admit
+from picluster.volumes.rules.data_marks import Folder, FolderNeed
+from picluster.volumes.rules.uncopied_folders import build_folder_need, build_folder_source, list_uncopied_volumes
 
 
 @frozen_dataclass
@@ -100,7 +95,7 @@ class FolderNeeds:
         for volume in list_uncopied_volumes(self.inventory.services, node):
             verdict = self.judge_start(node, volume).verdict
             for name in dict.fromkeys(service.app_name for service in self._list_services_using(volume)):
-                if verdict is Verdict.START:
+                if verdict is StartVerdict.START:
                     if volume.path in noted.keys() - binding.keys() and self.seen[node].inventory is None:
                         yield f"{name} starts empty on {node} because its data there has no backup"
                 elif binding[volume.path].is_guess:

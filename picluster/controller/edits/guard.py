@@ -19,21 +19,12 @@ from picluster.backup.relocation import BackupMove, copy_backups
 from picluster.controller.edits.empty_starts import BackupHistory, refuse_empty_start
 from picluster.controller.edits.findings import describe_stopped_services, join_unique_names
 from picluster.controller.edits.folder_needs import FolderNeeds
-from picluster.controller.edits.holdings import EditSituation, Holdings, Journal, runners
+from picluster.controller.edits.holdings import EditSituation, Holdings, UnfinishedEdit, request_holdings, runners
 from picluster.controller.edits.moved_apps import list_apps_to_await
 from picluster.controller.edits.node_notes import NodeNotes, find_unmarked_folders
 from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy
-from picluster.controller.edits.requests import (
-    DataCopy,
-    GetHoldings,
-    HoldUnits,
-    MakeCopies,
-    NoteAppliedSettings,
-    NoteRenames,
-    ReleaseUnits,
-    RememberVolumes,
-    SwitchVolumes,
-)
+from picluster.controller.edits.remote.carry import DataCopy, copy_volume_data, hold_units, release_units, switch_volumes
+from picluster.controller.edits.remote.notes import record_applied_settings, record_removed_volumes, record_renames
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
 from picluster.controller.edits.volume_users import list_installed_users
@@ -46,12 +37,13 @@ from picluster.errors import BackupError, ControlError, PiclusterError, Provisio
 from picluster.power.last_copies import await_copies, stop_running_services
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.requests import Call, call
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.orders.control import change_service_state
 from picluster.services.orders.mark_storage import store_marks
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
-from picluster.volumes.edit_steps import EditStep, run_edit_step
+from picluster.volumes.edit_steps import run_edit_step
 
 ANSWER_S = 300.0
 """How long a node may take to report its data. Measuring large directories takes minutes."""
@@ -81,7 +73,7 @@ def record_settings(
     for_nodes, for_copy = copy.build_records(copy.choose_newest(on_nodes.values()))
     stored = {}
     if lacking := [node for node in nodes if on_nodes[node.name] != for_nodes]:
-        outcomes = send_quietly(pool, lacking, NoteAppliedSettings(who, for_nodes), RECORD_S)
+        outcomes = send_quietly(pool, lacking, call(record_applied_settings, who, for_nodes), RECORD_S)
         stored = {name: for_nodes for name, outcome in outcomes.items() if outcome.ok}
     if (for_copy != copy.last or copy.secrets_name) and (stored or for_nodes in on_nodes.values()):
         folder.store(for_copy)
@@ -202,10 +194,10 @@ class EditGuard:
         if verdict.removed or verdict.returned:
             volumes = {volume.name: volume for volume in verdict.removed}
             users = {name: [service.name for service in list_installed_users(situation, name)] for name in volumes}
-            step = RememberVolumes(self.who, volumes, verdict.returned, users)
+            step = call(record_removed_volumes, self.who, volumes, verdict.returned, users)
             self._run_step(sorted(situation.changeable), lambda _node: step)
         if old_names := {rename.new: rename.old for rename in verdict.renames}:
-            self._run_step(sorted(situation.changeable), lambda _node: NoteRenames(self.who, old_names))
+            self._run_step(sorted(situation.changeable), lambda _node: call(record_renames, self.who, old_names))
         self._stopped = tuple(
             name for holdings in situation.seen.values() if holdings.journal for name in holdings.journal.stopped
         )
@@ -220,7 +212,8 @@ class EditGuard:
             ]
             try:
                 self._run_step(
-                    verdict.nodes, lambda node: SwitchVolumes(self.who, names, self.text, self._list_source_disks(node))
+                    verdict.nodes,
+                    lambda node: call(switch_volumes, self.who, names, self.text, self._list_source_disks(node)),
                 )
             except ProvisionError as error:
                 raise ProvisionError(f"{error}\n{self._describe_unfinished_edit()}") from error
@@ -339,11 +332,13 @@ class EditGuard:
         self._stopped = tuple(name for name in verdict.stops if name not in stopped_by_hand)
         try:
             # The journal comes first, so that the next run knows what to start if this one is interrupted.
-            journal = Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts)
-            self._run_step(verdict.nodes, lambda _node: HoldUnits(self.who, journal))
+            journal = UnfinishedEdit(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts)
+            self._run_step(verdict.nodes, lambda _node: call(hold_units, self.who, journal))
             if installed.intersection(verdict.stops):
                 self._start_or_stop_services("stop", verdict.stops[::-1], self._await_snapshot())
-            self._run_step(verdict.nodes, lambda _node: HoldUnits(self.who, journal, [service.unit for service in services]))
+            self._run_step(
+                verdict.nodes, lambda _node: call(hold_units, self.who, journal, [service.unit for service in services])
+            )
             self._recheck_verdict(situation)
             if verdict.carries:
                 self._run_step(verdict.nodes, self._build_copy_request, "moving data")
@@ -381,7 +376,7 @@ class EditGuard:
             if service.run is RunMode.EVERYWHERE and service.name in self._stopped
         ]
 
-        def build_release_request(node: str) -> ReleaseUnits:
+        def build_release_request(node: str) -> Call[None]:
             """Return the request that ends the edit on a node and, if it was applied, enables the services that run
             everywhere."""
             local_services = (
@@ -389,7 +384,7 @@ class EditGuard:
                 for service in everywhere
                 if node in runners(self.inventory, service) and (node, service.name) not in situation.unable
             )
-            return ReleaseUnits(self.who, [service.unit for service in local_services if is_applied])
+            return call(release_units, self.who, [service.unit for service in local_services if is_applied])
 
         snapshot = self._await_snapshot() if self._stopped else None  # without the journal, no later run would start them
         for first_start in self.verdict.first_starts if is_applied else ():
@@ -443,7 +438,7 @@ class EditGuard:
         waiting = describe_stopped_services(self.verdict.stops) if self.verdict.stops else "the edit is not complete"
         return f"{waiting} until picluster up has succeeded on {join_unique_names(self.verdict.nodes)}. No data is lost"
 
-    def _build_copy_request(self, node: str) -> MakeCopies:
+    def _build_copy_request(self, node: str) -> Call[None]:
         """Return the request that makes this node copy its data from the old volumes to the new ones."""
         carries = sorted((carry for carry in self.verdict.carries if node in carry.copiers), key=lambda carry: carry.folders)
         copies = [
@@ -451,7 +446,7 @@ class EditGuard:
             for carry in carries
             for old in (carry.home.volume,)
         ]
-        return MakeCopies(self.who, copies, self._list_source_disks(node))
+        return call(copy_volume_data, self.who, copies, self._list_source_disks(node))
 
     def _list_source_disks(self, node: str) -> list[str]:
         """Return the serial numbers of the node's disks from which the edit takes data."""
@@ -468,13 +463,15 @@ class EditGuard:
         needs = FolderNeeds(self.inventory, earlier_holdings or {})
 
         def ask_for_holdings(node: Node, shell: Shell) -> Holdings:
-            return send(shell, GetHoldings(list(paths), [volume.path for volume in needs.list_plain_volumes(node.name)]))
+            return send(
+                shell, request_holdings(list(paths), [volume.path for volume in needs.list_plain_volumes(node.name)])
+            )
 
         outcomes = self.pool.run_on_each(self._select_nodes(names), ask_for_holdings, ANSWER_S, quietly=True)
         holdings_by_node = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
         return holdings_by_node, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
-    def _run_step(self, names: Collection[str], step_for: Callable[[str], EditStep], progress_text: str = "") -> None:
+    def _run_step(self, names: Collection[str], step_for: Callable[[str], Call[None]], progress_text: str = "") -> None:
         """Have each of the named nodes carry out the step that `step_for` returns for it. Raises ProvisionError."""
         run_edit_step(self.pool, self._select_nodes(names), step_for, progress_text)
 

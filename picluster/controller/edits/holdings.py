@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, fields
 from functools import cached_property
-from typing import Any, TypeVar
 
 from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy, read_applied_settings
 from picluster.core.app_marks import AppMark, find_latest_marks, parse_marks
@@ -19,14 +18,15 @@ from picluster.core.model.services import Service
 from picluster.core.node_stores import StoreEntry, identify_entry
 from picluster.core.private_values import Values, parse_values
 from picluster.inventory.stored import read_installed
+from picluster.provision.nodes.requests import Call, call
 from picluster.volumes.install.volume_space import COPIES
-from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, admit
+from picluster.volumes.remote.holdings import HoldingsReport, NodeData, report_holdings
+from picluster.volumes.rules.admission import Need, Source, Unknown, admit
+from picluster.volumes.rules.data_marks import DataStamp
 from picluster.volumes.rules.record import Record, read_record
-from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed
 
 STORAGE_KINDS = ("btrfs", "drbd")
 _LOADING = threading.Lock()
-Value = TypeVar("Value")
 
 
 @frozen_dataclass
@@ -63,7 +63,7 @@ class FirstStart:
 
 
 @frozen_dataclass
-class Journal:
+class UnfinishedEdit:
     """An edit that has begun. The nodes keep it until it is complete."""
 
     nodes: tuple[str, ...] = ()
@@ -74,58 +74,18 @@ class Journal:
 
 
 @frozen_dataclass
-class Holdings:
-    """What one node reports of its inventory, its volumes, its folders and any unfinished edit."""
+class Holdings(NodeData):
+    """What one node has found, with its inventory and its notes as the controller reads them."""
 
     inventory: Inventory | None = None
     """The installed inventory; None if the node has no valid one."""
-    files: Mapping[str, int] = field(default_factory=dict)
-    """The sizes in MB of the volumes on its card, by names such as `home.btrfs`."""
+    _: KW_ONLY
     records: Mapping[str, Record] = field(default_factory=dict)
     left: Mapping[str, Volume] = field(default_factory=dict)
     """Volumes that were removed from the inventory."""
-    mounts: tuple[str, ...] = ()
-    """Mount points that are not picluster's."""
-    filled: Mapping[str, int] = field(default_factory=dict)
-    """Bytes in those of the requested directories that are not empty. For those in `unmeasured`, it is an upper limit."""
-    free: Mapping[str, int] = field(default_factory=dict)
-    """The free bytes at each measured path."""
-    journal: Journal | None = None
-    stage: str = ""
-    """How far the journal's edit has come on this node: `held`, `switching` or `switched`."""
-    made: tuple[str, ...] = ()
-    """Directories that have nothing but a copy made for that edit."""
-    copies: Mapping[str, Stamp] = field(default_factory=dict)
-    """The newest data that the node has ready, by copied volume."""
-    disks: Mapping[str, Mapping[str, Stamp]] = field(default_factory=dict)
-    """The newest data on each requested disk that is connected, by serial number and volume."""
-    folders: Mapping[str, Folder] = field(default_factory=dict)
-    needs: Mapping[str, FolderNeed] | None = None
-    """The data that the node's own folders must have, by path. None if it has noted nothing yet."""
-    others_needs: Mapping[str, Mapping[str, FolderNeed]] = field(default_factory=dict)
-    """The data that the folders of other nodes must have, by node and path."""
-    awaited: tuple[str, ...] = ()
-    """The services that `recover` holds back here."""
-    text: str = ""
-    """The text of the installed inventory."""
-    installed_s: float = 0.0
-    """The time at which the node got its inventory."""
-    earlier_images: frozenset[str] = frozenset()
-    """The images that count as earlier versions (`picluster.volumes.remote.earlier_images`)."""
-    undone: Mapping[str, list[str]] = field(default_factory=dict)
-    """The section of the inventory whose update has failed, and the section that still runs, by service."""
-    containers: tuple[str, ...] = ()
-    """The services whose containers run."""
+    journal: UnfinishedEdit | None = None
     marks: tuple[AppMark, ...] = ()
     applied: AppliedSettings = field(default_factory=AppliedSettings)
-    new_volumes: tuple[str, ...] = ()
-    """The volumes that were added while another node was off, sorted (`picluster.controller.edits.new_volumes`)."""
-    unmeasured: tuple[str, ...] = ()
-    """The directories whose size is unknown, so that all data on their file system counts."""
-    unreadable: tuple[str, ...] = ()
-    """The copied volumes of which it is unknown what data the node has, after a read error."""
-    values: Mapping[str, tuple[float, str]] = field(default_factory=dict, repr=False)
-    """The time and the text of each container's file of private values."""
     stores: tuple[StoreEntry, ...] = ()
     """All that apps have written on the node, except for volumes without replicas."""
 
@@ -138,42 +98,23 @@ class Holdings:
         return path in self.filled and path not in self.made
 
 
-def read_holdings(answer: Mapping[str, Any]) -> Holdings:
-    """Parse a node's report of its data, which is the answer of `picluster.volumes.remote.holdings`."""
-    journal = answer["journal"]
-    records = answer["records"].items()
-    needs = answer["needs"]
+def request_holdings(paths: Sequence[str] = (), folders: Sequence[str] = (), disks: Sequence[str] = ()) -> Call[Holdings]:
+    """`report_holdings` explains the arguments."""
+    return call(report_holdings, paths, folders, disks).then(_read_holdings)
+
+
+def _read_holdings(report: HoldingsReport) -> Holdings:
     with _LOADING:  # the threads of all nodes come at once, mostly with the same text
-        inventory = read_installed(answer["inventory"])
+        inventory = read_installed(report.found.text)
     return Holdings(
         inventory,
-        answer["files"],
-        {name: read_record(stored) for name, stored in records if isinstance(stored, list)},
-        _rebuild_values(Volume, answer["left"]),
-        tuple(answer["mounts"]),
-        {**answer["filled"], **answer.get("unmeasured", {})},
-        answer["free"],
-        from_plain(Journal, journal["edit"]) if journal else None,
-        journal.get("stage", ""),
-        tuple(journal.get("made", ())),
-        _rebuild_values(Stamp, answer["copies"]),
-        {serial: _rebuild_values(Stamp, copies) for serial, copies in answer["disks"].items()},
-        _rebuild_values(Folder, answer.get("folders", {})),
-        _rebuild_values(FolderNeed, needs.get("own", {})) if needs else None,
-        {node: _rebuild_values(FolderNeed, node_needs) for node, node_needs in needs.get("others", {}).items()},
-        tuple(answer["awaited"]),
-        answer["inventory"],
-        answer["installed_s"],
-        frozenset(answer["earlier_images"]),
-        answer["undone"],
-        tuple(answer.get("containers", ())),
-        tuple(parse_marks(answer.get("orders", "").splitlines())),
-        read_applied_settings(answer.get("applied", "")),
-        tuple(answer.get("new_volumes", ())),
-        tuple(answer.get("unmeasured", ())),
-        tuple(answer.get("unreadable", ())),
-        answer.get("values", {}),
-        tuple(map(identify_entry, answer.get("stores", ()))),
+        records={name: read_record(stored) for name, stored in report.records.items() if isinstance(stored, list)},
+        left={name: from_plain(Volume, stored) for name, stored in report.left.items()},
+        journal=from_plain(UnfinishedEdit, report.journal.edit) if report.journal else None,
+        marks=tuple(parse_marks(report.orders.splitlines())),
+        applied=read_applied_settings(report.applied),
+        stores=tuple(map(identify_entry, report.stores)),
+        **{member.name: getattr(report.found, member.name) for member in fields(NodeData)},
     )
 
 
@@ -185,11 +126,6 @@ def find_newest_values(nodes: Iterable[Holdings]) -> dict[str, Values]:
         with suppress(ValueError):
             values[name] = parse_values(text)
     return values
-
-
-def _rebuild_values(kind: type[Value], entries: Mapping[str, Any]) -> dict[str, Value]:
-    """Return the mapping with each JSON value converted to an instance of `kind`."""
-    return {name: from_plain(kind, fields) for name, fields in entries.items()}
 
 
 @dataclass(frozen=True)
@@ -288,7 +224,7 @@ class EditSituation:
             if name in holdings.unreadable:
                 return Source(node, Unknown("its copy cannot be read"))
             is_there = holdings.list_storage_kinds(name) or (volume and volume.disk_on(node)) or not record.turn
-            return Source(node, holdings.copies.get(name, Stamp()) if is_there else None)
+            return Source(node, holdings.copies.get(name, DataStamp()) if is_there else None)
 
         nodes = sorted(record.current, key=lambda node: node != record.writer)
         if not record.turn:  # the voters may have got new cards

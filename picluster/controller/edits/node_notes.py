@@ -17,16 +17,18 @@ from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation, Holdings, collect_used_volumes
 from picluster.controller.edits.lost_majority import list_lost_volumes
 from picluster.controller.edits.new_volumes import describe_waiting_apps, list_volumes_to_note
+from picluster.controller.edits.remote.notes import record_needs, record_new_volumes, record_undone_sections
 from picluster.controller.edits.renames import match_edited_services
-from picluster.controller.edits.requests import NoteNeeds, NoteNewVolumes, NoteUndoneUpdates
 from picluster.controller.edits.verdict import is_edited
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
 from picluster.errors import ProvisionError
-from picluster.volumes.edit_steps import AwaitRestores, EditStep
-from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed, list_uncopied_volumes
+from picluster.provision.nodes.requests import Call, call
+from picluster.volumes.edit_steps import request_awaiting
+from picluster.volumes.rules.data_marks import Folder, FolderNeed
+from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes
 
 HoldingsByNode = Mapping[str, Holdings]
 
@@ -41,7 +43,7 @@ class NodeNotes:
     """The nodes that the run changes."""
     look: Callable[[Collection[str]], HoldingsByNode]
     """Asks the named nodes for their holdings."""
-    step: Callable[[Collection[str], Callable[[str], EditStep]], None]
+    step: Callable[[Collection[str], Callable[[str], Call[None]]], None]
     """Has these nodes carry a step out. Raises ProvisionError."""
     who: str
 
@@ -75,9 +77,9 @@ class NodeNotes:
             if node in holdings_by_node
             and (names := list_volumes_to_note(self.now, node)) != holdings_by_node[node].new_volumes
         }
-        self.step(new_volumes, lambda node: NoteNewVolumes(self.who, new_volumes[node]))
+        self.step(new_volumes, lambda node: call(record_new_volumes, self.who, new_volumes[node]))
         held = {node: services for node in holdings_by_node if (services := self._list_services_to_hold_on(node))}
-        self.step(held, lambda node: AwaitRestores(self.who, held[node]))
+        self.step(held, lambda node: request_awaiting(self.who, held[node]))
         freed_paths = {path for node, path in guessed if path not in needs.collect_binding_needs(node)}
         return [
             service.name for service in self.now.asked.services if freed_paths & {volume.path for volume in service.volumes}
@@ -100,7 +102,7 @@ class NodeNotes:
         with suppress(ProvisionError):  # a new card would get the failed version, and not start it
             self.step(
                 [node for node in situation.changeable if situation.seen[node].undone != sections],
-                lambda _: NoteUndoneUpdates(self.who, sections),
+                lambda _: call(record_undone_sections, self.who, sections),
             )
 
     def mark_folders_with_data(self, *, has_updated: bool) -> tuple[str, ...]:
@@ -160,7 +162,7 @@ class NodeNotes:
         """
         needs = self._make_folder_needs(holdings_by_node)
         inventory = self.now.asked
-        requests = dict[str, NoteNeeds]()
+        requests = dict[str, Call[None]]()
         noted = {node: node_needs for node in inventory.node_names if (node_needs := needs.collect_noted_needs(node))}
         has_folders = any(map(needs.list_plain_volumes, inventory.node_names))
         earlier_images = frozenset().union(*(holdings.earlier_images for holdings in holdings_by_node.values()))
@@ -179,7 +181,16 @@ class NodeNotes:
             )
             if claim or renamed or not is_up_to_date or (has_folders and holdings.needs is None):
                 paths = [volume.path for volume in needs.list_plain_volumes(node)]
-                requests[node] = NoteNeeds(self.who, own_needs, others, paths, claim, sorted(earlier_images), renamed or {})
+                requests[node] = call(
+                    record_needs,
+                    self.who,
+                    own=own_needs,
+                    others=others,
+                    paths=paths,
+                    claim=claim,
+                    earlier_images=sorted(earlier_images),
+                    renamed=renamed or {},
+                )
         self.step(requests, requests.__getitem__)
 
     def _list_services_to_hold(self) -> list[Service]:

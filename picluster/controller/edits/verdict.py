@@ -21,7 +21,7 @@ from picluster.controller.edits.holdings import (
     EditSituation,
     FirstStart,
     Holdings,
-    Journal,
+    UnfinishedEdit,
     collect_used_volumes,
     runners,
     storage_kind_of,
@@ -150,7 +150,7 @@ def _apply_rules(situation: EditSituation) -> Iterator[Finding]:
     yield from judge_services(situation, successors)
 
 
-def _is_half_switched(situation: EditSituation, journal: Journal) -> bool:
+def _is_half_switched(situation: EditSituation, journal: UnfinishedEdit) -> bool:
     """Return whether the journal's edit was interrupted while the nodes switched to the new volumes.
 
     Only nodes with this journal count, since others may still have that of an earlier edit.
@@ -159,7 +159,7 @@ def _is_half_switched(situation: EditSituation, journal: Journal) -> bool:
     return "switching" in stages or stages >= {"held", "switched"}
 
 
-def _resume_migrations(situation: EditSituation, journal: Journal) -> Iterator[Finding]:
+def _resume_migrations(situation: EditSituation, journal: UnfinishedEdit) -> Iterator[Finding]:
     """Yield the data migrations of an interrupted edit, and a refusal for each whose volume was edited since.
 
     The data is where the interrupted run has put it, so there is no way back.

@@ -20,7 +20,7 @@ from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_space import COPIES
-from picluster.volumes.rules.admission import Verdict
+from picluster.volumes.rules.admission import StartVerdict
 
 SET_ASIDE = f"{COPIES}/_set-aside"
 SPARE_BYTES = 100 * MEGABYTE
@@ -107,7 +107,7 @@ def refuse_missing_data(situation: EditSituation, old: Volume, volume: Volume) -
     """
     needs = FolderNeeds(situation.asked, situation.seen)
     for node in (node for node in old.nodes if node in situation.seen and (old.path != volume.path or volume.is_copied)):
-        if needs.judge_start(node, old).verdict is not Verdict.START:
+        if needs.judge_start(node, old).verdict is not StartVerdict.START:
             reason = f"{old.path} on {node} does not contain {old.name}'s data"
             yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, "Recover the data first: picluster recover")
 

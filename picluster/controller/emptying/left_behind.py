@@ -11,8 +11,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.node_stores import BACKUPS, REPLICAS, StoreEntry
-from picluster.volumes.kept_descriptions import describe_piece
-from picluster.volumes.kept_requests import KeptPieces
+from picluster.services.volume_data.kept_data import describe_piece
+from picluster.services.volume_data.remote.kept import KeptPieces
 from picluster.volumes.rules.kept_names import TEMPORARY
 from picluster.volumes.rules.snapshots import is_before, turn_of
 from picluster.volumes.rules.uncopied_folders import list_uncopied_volumes

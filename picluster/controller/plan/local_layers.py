@@ -16,7 +16,8 @@ from picluster.provision.facts import Facts
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.containers.install import unit_path
-from picluster.services.layers.usage import LocalLayer, MeasureLocalLayers
+from picluster.services.layers.remote.layer_usage import LocalLayer
+from picluster.services.layers.usage import request_local_layers
 
 MEASURE_S = 300.0
 FITTING_SHARE = 0.9
@@ -43,7 +44,7 @@ def describe_oversized_layers(inventory: Inventory, facts: Mapping[str, Facts], 
     for node in (node for node in inventory.nodes if node.name in facts):
         if not (services := list_local_layers(inventory, facts[node.name])):
             continue
-        outcome = send_quietly(pool, [node], MeasureLocalLayers(services), MEASURE_S)[node.name]
+        outcome = send_quietly(pool, [node], request_local_layers(services), MEASURE_S)[node.name]
         if outcome.value is None:
             yield f"cannot check whether the layers on {node.name} fit into their volumes: {outcome.failure}"
             continue

@@ -21,7 +21,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.layers.update_notices import describe_left_files, list_recreated_services
-from picluster.services.layers.usage import GetLayerUsage
+from picluster.services.layers.usage import request_layer_usage
 from picluster.services.mounted_folders.commands.delivery import FolderDelivery
 from picluster.services.updates.deployment import Deployment
 from picluster.services.updates.planner import UpdatePlanner, describe_effects
@@ -119,7 +119,7 @@ class Surveyor:
             agent = survey.facts[plan.node].agent if recreated else None
             if services := [service for service in recreated if agent and service.address in agent.holds]:
                 nodes = [get_node(self._inventory, plan.node)]
-                outcome = send_quietly(self._pool, nodes, GetLayerUsage(services), FACTS_TIMEOUT_S)[plan.node]
+                outcome = send_quietly(self._pool, nodes, request_layer_usage(services), FACTS_TIMEOUT_S)[plan.node]
                 if not outcome.ok:
                     yield f"cannot check the recreated containers for files outside their mounts: {outcome.failure}"
                 for name, usage in (outcome.value or {}).items():

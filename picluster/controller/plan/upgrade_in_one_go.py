@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from picluster.agent.clients.agent_client import AskAgent
-from picluster.controller.edits.holdings import FirstStart, Holdings, Journal
-from picluster.controller.edits.requests import HoldUnits
+from picluster.controller.edits.holdings import FirstStart, Holdings, UnfinishedEdit
+from picluster.controller.edits.remote.carry import hold_units
 from picluster.controller.plan.applying import STEPS_S
 from picluster.controller.plan.local_layers import list_local_layers
 from picluster.controller.plan.survey import Survey
@@ -37,7 +37,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
-from picluster.provision.nodes.requests import CommandRequest
+from picluster.provision.nodes.requests import CommandRequest, call
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.remote.steps.apt import InstallPackages
@@ -133,11 +133,11 @@ class ClusterStop:
         services = self._list_installed_services()
         self._run_on_all(self._install_packages, "installing packages", "Nothing was stopped")
         journal = self._build_journal(services, first_starts)
-        self._run_on_all(lambda _node, shell: send(shell, HoldUnits(self.who, journal)), "preparing")
+        self._run_on_all(lambda _node, shell: send(shell, call(hold_units, self.who, journal)), "preparing")
         self._run_on_all(partial(self._keep_layers, journal), "preparing")
         running = [service for service in reversed(services) if service.name in journal.stopped]
         self._run_on_all(lambda _node, shell: _order_stop(shell, running), "stopping the apps")
-        hold = HoldUnits(self.who, journal, [service.unit for service in services])
+        hold = call(hold_units, self.who, journal, [service.unit for service in services])
         self._run_on_all(lambda _node, shell: send(shell, hold), "stopping the apps")
         try:
             await_copies(self.pool, self.inventory.nodes, (volume for service in services for volume in service.volumes))
@@ -146,7 +146,7 @@ class ClusterStop:
         self._run_on_all(self._stop_daemons, "stopping picluster")
 
     @property
-    def _journals(self) -> list[Journal]:
+    def _journals(self) -> list[UnfinishedEdit]:
         return [holdings.journal for holdings in self.holdings.values() if holdings.journal]
 
     def _list_installed_services(self) -> list[Service]:
@@ -170,7 +170,7 @@ class ClusterStop:
             if changed_nodes[service.name] >= nodes:
                 yield service.name
 
-    def _build_journal(self, services: Sequence[Service], first_starts: Sequence[FirstStart]) -> Journal:
+    def _build_journal(self, services: Sequence[Service], first_starts: Sequence[FirstStart]) -> UnfinishedEdit:
         """What an interrupted run has noted comes first, since nothing runs any more."""
         question = FactsQuery(files=(ORDERS, STORED_ORDERS))
         answers: list[Facts] = []
@@ -185,7 +185,7 @@ class ClusterStop:
         )
         first_by_service = {start.service: start for start in reversed(starts)}
         stopped = tuple(service.name for service in services if service.name not in stopped_by_owner)
-        return Journal(self.inventory.node_names, stopped, (), tuple(first_by_service.values()))
+        return UnfinishedEdit(self.inventory.node_names, stopped, (), tuple(first_by_service.values()))
 
     def _install_packages(self, node: Node, shell: Shell) -> None:
         """A node may need one of the services, such as DNS, to download them. A new service must not start with its
@@ -196,7 +196,7 @@ class ClusterStop:
         changes = (change for change in plan.changes if change.part == "packages" or not has_new_service)
         self._apply(node, shell, [one for one in changes if any(isinstance(step, InstallPackages) for step in one.steps)])
 
-    def _keep_layers(self, journal: Journal, node: Node, shell: Shell) -> None:
+    def _keep_layers(self, journal: UnfinishedEdit, node: Node, shell: Shell) -> None:
         for service in list_local_layers(self.inventory, self.survey.facts[node.name]):
             if FirstStart(service.name, str(service.address), node.name) in journal.first_starts:
                 send(shell, KeepLayer(service))

@@ -17,7 +17,8 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import RunMode, Service
 from picluster.errors import PiclusterError
-from picluster.volumes.rules.admission import Admission, Stamp, Unknown, Verdict, admit, is_ahead
+from picluster.volumes.rules.admission import Admission, StartVerdict, Unknown, admit, is_ahead
+from picluster.volumes.rules.data_marks import DataStamp
 
 EMPTY = "empty"
 """The word for beginning without the lost data. A choice is a node, a backup's ID, this word, or several of them joined by
@@ -111,15 +112,15 @@ def plan_rescue(state: SurvivingState, service: Service, node: str, rivals: Sequ
         return _build_rescue(state, service, node, choice)
     if choice and choices:
         raise PiclusterError(f"{choice} is not a valid choice for {service.app_name}. Choose from: {', '.join(choices)}")
-    is_lost = all(answer.verdict is Verdict.LOST for answer in answers.values())
+    is_lost = all(answer.verdict is StartVerdict.LOST for answer in answers.values())
     return Rescue(service, DataOrigin.NOTHING if is_lost else DataOrigin.UNDECIDED, node, unseen=unseen, choices=choices)
 
 
-def find_copy_stamp(state: SurvivingState, volume: Volume, node: str) -> Stamp | None:
+def find_copy_stamp(state: SurvivingState, volume: Volume, node: str) -> DataStamp | None:
     """Return the stamp (identity, position and time) of the node's data of the volume, or None if it has none that can be
     seen."""
     stamp = state.find_copy(volume, node).seen
-    return stamp if isinstance(stamp, Stamp) else None
+    return stamp if isinstance(stamp, DataStamp) else None
 
 
 def _is_admitted(state: SurvivingState, service: Service, node: str) -> bool:
@@ -131,7 +132,7 @@ def _is_admitted(state: SurvivingState, service: Service, node: str) -> bool:
     answers = (
         admit(None, state.find_required_data(service, volume, node), [state.find_copy(volume, node)]) for volume in plain
     )
-    return all(answer.verdict is Verdict.START for answer in answers) and (service.name, node) not in state.awaited
+    return all(answer.verdict is StartVerdict.START for answer in answers) and (service.name, node) not in state.awaited
 
 
 def _judge_volume_sources(
@@ -141,7 +142,7 @@ def _judge_volume_sources(
     backups."""
     need = state.find_required_data(service, volume, node)
     if need is None:
-        return Admission(Verdict.START, state.find_copy(volume, node))
+        return Admission(StartVerdict.START, state.find_copy(volume, node))
     copies = [state.find_copy(volume, name) for name in (node, *(rivals if volume.is_copied else ()))]
     return admit(None, need, [*copies, *state.list_backup_sources(service, volume, node)])
 
@@ -155,7 +156,7 @@ def _find_obvious_choice(
     `answers` has the best source of each volume. The owner chooses if the node's data may be a failed restore, or if the
     backup is damaged, incomplete, from before a restore, not fully restorable, or may lack changes that the node has.
     """
-    if any(answer.verdict is not Verdict.START for answer in answers.values()):
+    if any(answer.verdict is not StartVerdict.START for answer in answers.values()):
         return None
     names = {answer.source.name for answer in answers.values() if answer.source} - {node}
     if not names:
@@ -175,7 +176,7 @@ def _find_obvious_choice(
 def _list_newer_volumes(state: SurvivingState, service: Service, node: str, version: Version) -> list[Volume]:
     """Return the volumes of which the node has data that the backup `version` may lack."""
 
-    def is_newer(volume: Volume, on_node: Stamp) -> bool:
+    def is_newer(volume: Volume, on_node: DataStamp) -> bool:
         """Return whether the node's data of the volume may have changes that the backup lacks."""
         stored = find_backup_stamp(version, service, volume)
         is_same = (
@@ -235,7 +236,7 @@ def _build_rescue(state: SurvivingState, service: Service, node: str, choice: st
             return not state.is_current(volume, node)
         return (
             volume not in restored
-            and admit(None, needs[volume], [state.find_copy(volume, node)]).verdict is not Verdict.START
+            and admit(None, needs[volume], [state.find_copy(volume, node)]).verdict is not StartVerdict.START
         )
 
     older = list(filter(is_older, present))

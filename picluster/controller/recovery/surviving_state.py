@@ -12,8 +12,7 @@ from picluster.backup.restoring import choose_target_volumes
 from picluster.backup.versions import Version, VolumeContent
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.edits.folder_needs import FolderNeeds
-from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import Holdings, request_holdings
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume
@@ -23,15 +22,16 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import DoesNotFitError, PiclusterError
 from picluster.failover.configuration_step import supersedes
 from picluster.inventory.value_reader import suggest_option
+from picluster.provision.nodes.requests import Call
 from picluster.services.orders.order_storage import list_present_nodes
-from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
+from picluster.volumes.rules.admission import Need, Source, Unknown
+from picluster.volumes.rules.data_marks import DataStamp, Folder
 from picluster.volumes.rules.lineage import is_same_identity
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_before
-from picluster.volumes.rules.uncopied_folders import Folder
 
 CANNOT_LIST_YET = "backups cannot be listed until a node is set up"
-FIRST_DATA = Stamp()
+FIRST_DATA = DataStamp()
 """The stamp of the directory into which an edit has copied the data with which a volume is to begin."""
 OUTDATED_POSITION = "1-1"
 """The position of a mirror's half that has missed writes: before all others."""
@@ -129,7 +129,7 @@ class SurvivingState:
         versions = self.list_backup_candidates(service, node)
         copies = (self.find_copy(volume, node).seen for volume in service.volumes)
         stored = {content.identity for version in versions for content in version.contents}
-        is_other = any(isinstance(stamp, Stamp) and stamp.identity not in stored for stamp in copies)
+        is_other = any(isinstance(stamp, DataStamp) and stamp.identity not in stored for stamp in copies)
         return is_other and bool(versions or self.former)
 
     def list_unknown_volumes(self) -> Iterator[tuple[str, str]]:
@@ -179,7 +179,7 @@ class SurvivingState:
         if stamp is None and serial and serial not in holdings.disks:
             return Source(node, Unknown(f"the disk {serial} of {node} is not connected"))
         if stamp and volume.mirrored and record.turn:
-            return Source(node, Stamp(position=record.position if node in record.current else OUTDATED_POSITION))
+            return Source(node, DataStamp(position=record.position if node in record.current else OUTDATED_POSITION))
         return Source(node, stamp)
 
     def is_current(self, volume: Volume, node: str) -> bool:
@@ -188,7 +188,7 @@ class SurvivingState:
         record = self.latest_record(volume)
         stamp = self.find_copy(volume, node).seen
         was_given_up = node in self.outdated_nodes and node not in self.inventory.configuration.voters
-        if not isinstance(stamp, Stamp) or was_given_up or node not in record.current:
+        if not isinstance(stamp, DataStamp) or was_given_up or node not in record.current:
             return stamp is FIRST_DATA
         return volume.mirrored or (
             is_same_identity(stamp.identity, record.identity) and not is_before(stamp.position, record.floor)
@@ -205,7 +205,7 @@ class SurvivingState:
             need = self._folder_needs.assess_folder(node, volume)[1]
             return need or (Need() if is_awaited or (node in self.fresh_nodes and not surviving_voters) else None)
         copies = (self.find_copy(volume, name).seen for name in self.nodes)
-        has_copies = any(isinstance(stamp, Stamp) and stamp is not FIRST_DATA for stamp in copies)
+        has_copies = any(isinstance(stamp, DataStamp) and stamp is not FIRST_DATA for stamp in copies)
         if not record.had_data and not has_copies:
             has_first_data = node == volume.nodes[0] and node not in self.fresh_nodes
             # A majority without a record proves nothing: `up` may have set up their new cards.
@@ -252,10 +252,10 @@ class SurvivingState:
         return volume.path in self.nodes[node].folders and self.nodes[node].folders[volume.path].is_filled
 
 
-def build_holdings_request(inventory: Inventory, node: str) -> GetHoldings:
+def build_holdings_request(inventory: Inventory, node: str) -> Call[Holdings]:
     volumes = [volume for service in inventory.services for volume in service.volumes if node in volume.nodes]
     disks = {volume.disk_on(node) for volume in volumes} - {""}
-    return GetHoldings(folders=sorted({volume.path for volume in volumes}), disks=sorted(disks))
+    return request_holdings(folders=sorted({volume.path for volume in volumes}), disks=sorted(disks))
 
 
 def build_surviving_state(
@@ -331,11 +331,11 @@ def list_unrestored_paths(version: Version, service: Service) -> list[str]:
     return []
 
 
-def find_backup_stamp(version: Version, service: Service, volume: Volume) -> Stamp | None:
+def find_backup_stamp(version: Version, service: Service, volume: Volume) -> DataStamp | None:
     """Return the stamp (identity, position and time) of the volume's data in the backup, or None if that has no such
     data."""
     with suppress(DoesNotFitError):
         for path in (path for path, target in choose_target_volumes(service, version).items() if target == volume):
             content = next((content for content in version.contents if content.path == path), VolumeContent(path))
-            return Stamp(content.identity, content.position, 0.0 if version.wrong_date else version.time_s)
+            return DataStamp(content.identity, content.position, 0.0 if version.wrong_date else version.time_s)
     return None

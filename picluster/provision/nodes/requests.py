@@ -21,7 +21,7 @@ import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, cast, dataclass_transform, get_type_hints
 
 from picluster.core.frozen import freeze_class, frozen_dataclass
@@ -35,6 +35,7 @@ from picluster.provision.steps import Blob
 PICLUSTER = ("/opt/picluster/bin/picluster",)
 NO_RESULT = "the program on the node ended without a result; run this again"
 Value = TypeVar("Value")
+Converted = TypeVar("Converted")
 Parameters = ParamSpec("Parameters")
 
 
@@ -120,6 +121,13 @@ class Call(NodeRequest[Value]):
     """Their content follows the call. The function must read all of it, with `node.controller.read_chunks`."""
     on_step: Callable[[Answer], None] | None = None
     """Gets the node's answers about the beginning, the end and the failure of each step."""
+    convert: Callable[[Any], Value] | None = None
+
+    def then(self, convert: Callable[[Value], Converted]) -> Call[Converted]:
+        """Return this call with an answer that the controller completes, by code that is too heavy for the node."""
+        assert self.convert is None
+        assert self.inspection is None
+        return replace(cast("Call[Any]", self), convert=convert)
 
     def message(self) -> dict[str, object]:
         return {
@@ -132,10 +140,11 @@ class Call(NodeRequest[Value]):
     def read(self, result: Any) -> Value:
         """Check a result against the function's return type, since a node may be broken or hostile."""
         try:
-            return cast("Value", from_plain(get_type_hints(self.function)["return"], result))
+            value = from_plain(get_type_hints(self.function)["return"], result)
         except (TypeError, ValueError) as error:
             fix = "Check that the node's python3 comes from its distribution"
             raise ProvisionError(f"invalid response from the node: {error}. {fix}") from None
+        return self.convert(value) if self.convert else cast("Value", value)
 
 
 def call(

@@ -52,11 +52,6 @@ searching for them takes a third of Python's start."""
 FIRST_MODULES = (
     "picluster.provision.software.standalone_loader",
     f"{__name__}.program",
-    "picluster.controller.edits.remote.carry",
-    "picluster.services.volume_data.remote.kept",
-    "picluster.services.volume_data.remote.volume_file",
-    "picluster.volumes.remote.delete_volume",
-    "picluster.volumes.remote.holdings",
 )
 
 

@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 from picluster.core.mount_table import OWN_MOUNTS, MountEntry, parse_mounts, unescape_path
 from picluster.provision.remote.failure import Failure
@@ -28,6 +28,8 @@ NEW_VOLUMES_FOLDER = "new-volumes"
 OTHER_NAMES_FOLDER = "other-names"
 """`picluster.runtime.system.layers.placement` describes its files."""
 REMOVED_VOLUMES_FILE = f"{STATE}/left-volumes.json"
+Document: TypeAlias = Any
+"""JSON that a node only stores and hands back. The controller knows its form."""
 
 
 def read_json_note(node: Node, path: str) -> dict[str, Any]:

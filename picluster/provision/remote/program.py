@@ -19,14 +19,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
 from picluster.provision.software.standalone_loader import ModuleFinder
 
-HANDLER_MODULES = {
-    "volume_file": "picluster.services.volume_data.remote.volume_file",
-    "holdings": "picluster.volumes.remote.holdings",
-    "edit": "picluster.controller.edits.remote.carry",
-    "kept": "picluster.services.volume_data.remote.kept",
-    "layer_usage": "picluster.services.layers.remote.layer_usage",
-    "delete_volume": "picluster.volumes.remote.delete_volume",
-}
+HANDLER_MODULES: dict[str, str] = {}
 """The module that answers each request, with its function `serve(channel, node, request)`."""
 TERMINATION_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 

@@ -21,7 +21,8 @@ from picluster.inventory.toml.editor import format_toml_value
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode, list_shared_folders
 from picluster.monitoring.doctor.findings import Finding, choose_best_snapshot, condition_to_finding, good, unknown, warning
 from picluster.services.evidence import NodeLayers
-from picluster.services.layers.usage import DirectoryUsage, find_main_directory, make_printable
+from picluster.services.layers.remote.layer_usage import DirectoryUsage
+from picluster.services.layers.usage import find_main_directory, make_printable
 
 LARGE_BYTES = 1_000 * MEGABYTE
 LARGE_SHARE = 0.25

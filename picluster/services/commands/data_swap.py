@@ -21,10 +21,12 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import call
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.start_stop import report_service_results
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
-from picluster.services.volume_data.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, SwapIn
+from picluster.services.volume_data.incoming_data import CloseVolume, DiscardIncoming, OpenVolume
+from picluster.services.volume_data.remote.kept import Swap, swap_staged_data
 
 
 def swap_data(
@@ -51,7 +53,11 @@ def swap_data(
     replaced_folder = name_replaced_data(folders)
     layers = {service.name: service.layer.volume for service in inventory.services if service.layer and "" in folders}
     containers = [container for container, home in layers.items() if home == volume.name]
-    swap = SwapIn(identify_controller(), volume.path, volume.is_copied, folders, replaced_folder, writer, containers)
+    swap = call(
+        swap_staged_data,
+        identify_controller(),
+        Swap(volume.path, volume.is_copied, folders, replaced_folder, writer, containers),
+    )
     stop = OwnedStop(cluster, command, Purpose.USE_DATA, show_progress)
 
     def stage_and_swap(_node: Node, login: Shell) -> list[str]:

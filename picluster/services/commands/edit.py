@@ -44,13 +44,8 @@ from picluster.services.health.readiness_wait import fetch_last_lines
 from picluster.services.orders.control import await_start, change_service_state, get_service_view
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.system.editor import edit_in_editor
-from picluster.services.volume_data.volume_files import (
-    MOST_BYTES,
-    VolumeFile,
-    VolumeFiles,
-    is_outside_mounts,
-    locate_volume_file,
-)
+from picluster.services.volume_data.remote.volume_file import MOST_BYTES
+from picluster.services.volume_data.volume_files import VolumeFile, VolumeFiles, is_outside_mounts, locate_volume_file
 
 
 class EditOptions(InventoryOption):

@@ -25,25 +25,31 @@ from picluster.provision.commands.ssh_session import Session, identify_controlle
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.node_client import ask_facts
+from picluster.provision.nodes.requests import call
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.service_options import OptionalServiceArgument
 from picluster.services.commands.start_stop import require_services
-from picluster.volumes.commands.newest_backup import describe_newest_backup
-from picluster.volumes.install.volume_space import COPIES
-from picluster.volumes.kept_descriptions import describe_piece
-from picluster.volumes.kept_requests import (
-    DeleteKeptData,
+from picluster.services.volume_data.kept_data import (
     DeleteReplacedByRestore,
-    KeptPiece,
-    ListKeptData,
     ListReplacedByRestores,
-    StageKeptData,
-    StageKeptLayer,
+    build_kept_search,
+    build_volume_place,
+    describe_piece,
     map_layer_destinations,
 )
-from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
+from picluster.services.volume_data.remote.kept import (
+    KeptPiece,
+    delete_kept_data,
+    list_kept_data,
+    stage_kept_data,
+    stage_kept_layer,
+)
+from picluster.volumes.commands.newest_backup import describe_newest_backup
+from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.rules.admission import Program, Source, StartVerdict, admit
+from picluster.volumes.rules.data_marks import DataStamp
 
 ANSWER_S = 600.0
 OWN_KEYS = ("writer", "is_whole")
@@ -142,7 +148,7 @@ def _fetch_kept_data(session: Session) -> tuple[list[KeptPiece], list[str]]:
     warnings = []
     outcomes = session.pool.run_on_each(
         inventory.nodes,
-        lambda node, shell: send(shell, ListKeptData(identify_controller(), inventory, node.name)),
+        lambda node, shell: send(shell, call(list_kept_data, build_kept_search(inventory, node.name))),
         ANSWER_S,
         quietly=True,
     )
@@ -177,7 +183,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     request = (
         DeleteReplacedByRestore(piece.id)
         if is_backup
-        else DeleteKeptData(identify_controller(), session.inventory, piece.node, piece.place)
+        else call(delete_kept_data, identify_controller(), build_kept_search(session.inventory, piece.node), piece.place)
     )
     outcome = send_quietly(session.pool, _find_piece_node(session, piece), request)[piece.node]
     if not outcome.ok:
@@ -232,7 +238,9 @@ def _restore_piece(
 
     def stage_piece(shell: Shell) -> None:
         """Put the kept data into the volume's staging folder on the node."""
-        send(shell, StageKeptData(identify_controller(), session.inventory, piece.node, piece.place, volume))
+        search = build_kept_search(session.inventory, piece.node)
+        target = build_volume_place(session.inventory, volume)
+        send(shell, call(stage_kept_data, identify_controller(), search, piece.place, target))
 
     return swap_data(session, volume, piece.folders, stage_piece, piece.node, installed.mark if installed.digest else "")
 
@@ -267,7 +275,9 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
         subject, risk = f"Give {service.name} this layer again: {describe_piece(piece, time.time())}?", ""
     if not ask_owner(f"{subject}{risk} {service.app_name} will be stopped temporarily; its current data is kept."):
         return 0
-    request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)
+    search = build_kept_search(session.inventory, piece.node)
+    place = build_volume_place(session.inventory, volume)
+    request = call(stage_kept_layer, identify_controller(), search, piece.place, place, folders=folders, directory=directory)
     return swap_data(session, volume, folders, lambda shell: send(shell, request), piece.node)
 
 
@@ -280,9 +290,9 @@ def is_of_later_version(piece: KeptPiece, installed: Version) -> bool:
     program = Program(installed.digest, 0 if piece.kind in LATER_VERSION_KINDS else installed.number, replaces=None)
     return (
         admit(
-            program, None, [Source(piece.id, Stamp(writer=writer_version.digest, installed=writer_version.number))]
+            program, None, [Source(piece.id, DataStamp(writer=writer_version.digest, installed=writer_version.number))]
         ).verdict
-        is Verdict.LATER
+        is StartVerdict.LATER
     )
 
 

@@ -19,9 +19,11 @@ from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.requests import call
 from picluster.services.commands.container_images import delete_unused_builds
+from picluster.services.volume_data.kept_data import VolumeTraces, request_volume_traces
 from picluster.volumes.commands.newest_backup import describe_newest_backup
-from picluster.volumes.kept_requests import DeleteVolume, GetVolumeTraces, MeasureOnDisk, VolumeTraces
+from picluster.volumes.remote.delete_volume import delete_volume, measure_volume
 
 ANSWER_S = 600.0
 
@@ -75,7 +77,7 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
         containers = list_removed_containers(name, inventory, traces_by_node)
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts
             own_folder = folder if node.name in volume.nodes else ""
-            request = DeleteVolume(identify_controller(), name, volume.disk_on(node.name), own_folder, containers)
+            request = call(delete_volume, identify_controller(), name, volume.disk_on(node.name), own_folder, containers)
             outcome = send_quietly(session.pool, [node], request, ANSWER_S)[node.name]
             if not outcome.ok:
                 raise PiclusterError(f"{node.name}: {outcome.failure}\nThe deletion is not complete. Run this again")
@@ -153,7 +155,7 @@ def _describe_disk_usage(pool: NodePool, inventory: Inventory, volume: Volume, *
     """
     descriptions = []
     for node in (node for node in inventory.nodes if volume.disk_on(node.name)):
-        request = MeasureOnDisk(volume.name, volume.disk_on(node.name))
+        request = call(measure_volume, volume.name, volume.disk_on(node.name))
         outcome = send_quietly(pool, [node], request, ANSWER_S)[node.name]
         if outcome.value is not None:
             descriptions.append(f"{format_size(outcome.value)} on the disk {volume.disk_on(node.name)} of {node.name}")
@@ -192,7 +194,7 @@ def _fetch_volume_traces(pool: NodePool, inventory: Inventory, paths: list[str])
 
     Raises PiclusterError unless all nodes answer: one that kept its copy would bring the volume back.
     """
-    outcomes = send_quietly(pool, inventory.nodes, GetVolumeTraces(paths), ANSWER_S)
+    outcomes = send_quietly(pool, inventory.nodes, request_volume_traces(paths), ANSWER_S)
     if failures := [f"{node}: {outcome.failure}" for node, outcome in outcomes.items() if not outcome.value]:
         raise ProvisionError(f"all nodes must respond, so nothing was done. {'; '.join(failures)}")
     return {node: outcome.value for node, outcome in outcomes.items() if outcome.value}

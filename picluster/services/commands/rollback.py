@@ -40,7 +40,8 @@ from picluster.services.updates.record import LastUpdate
 from picluster.services.updates.requests import GetLastUpdate, SetContainers, StageRollback
 from picluster.services.updates.rollout import Rollout, UpdateOutcome
 from picluster.services.updates.shared_data import list_data_users, list_outside_data
-from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verdict, admit
+from picluster.volumes.rules.admission import Need, Source, StartVerdict, Unknown, admit
+from picluster.volumes.rules.data_marks import DataStamp
 
 MANUAL_ROLLBACK_HINT = (
     "Set the earlier version in the inventory and run picluster up. For earlier data, use picluster restore"
@@ -268,10 +269,10 @@ def _choose_rollback_node(
     alternative = f"add --keep-data to keep the current data, or see picluster restore {group.name}"
     if keeps_data or not updates_by_node[names[0]].uses_data:
         return names[0]
-    sources = [Source(name, Stamp() if updates_by_node[name].has_data else None) for name in names]
+    sources = [Source(name, DataStamp() if updates_by_node[name].has_data else None) for name in names]
     admission = admit(None, Need(current=tuple(names)), [*sources, *(Source(name, Unknown("")) for name in silent_nodes)])
     if admission.source is None:
-        hint = f"; {' and '.join(silent_nodes)} may have it" if admission.verdict is Verdict.WAIT else ""
+        hint = f"; {' and '.join(silent_nodes)} may have it" if admission.verdict is StartVerdict.WAIT else ""
         raise PiclusterError(f"no reachable node has the data of {group.name} from before its update{hint}; {alternative}")
     node = admission.source.name
     if not active_nodes or (node not in active_nodes and group.run is not RunMode.ONCE):

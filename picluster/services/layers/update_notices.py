@@ -9,7 +9,8 @@ from picluster.core.model.containers import is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
 from picluster.provision.versions import PartKind, VersionChange
-from picluster.services.layers.usage import DirectoryUsage, find_main_directory, make_printable
+from picluster.services.layers.remote.layer_usage import DirectoryUsage
+from picluster.services.layers.usage import find_main_directory, make_printable
 
 MOST_DIRECTORIES = 3
 LARGE_BYTES = 250 * MEGABYTE

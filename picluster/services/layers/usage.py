@@ -4,53 +4,27 @@ from __future__ import annotations
 
 import posixpath
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
-from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
-from picluster.core.model.serialization import Plain, from_plain
+from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import Service
-from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
-from picluster.provision.nodes.shell import Answer
+from picluster.provision.nodes.requests import Call, Reply, SoftwareRequest, call
 from picluster.runtime.layer_places import SET_ASIDE
 from picluster.services.layers.remote.fresh_layers import LayerPlace
+from picluster.services.layers.remote.layer_usage import LocalLayer, Usage, measure_layers, measure_local_layers
 
 MAIN_SHARE = 0.8
 
 
-@frozen_dataclass
-class DirectoryUsage:
-    """The files of a layer in one directory of the container. Deep ones include those below them."""
-
-    path: str
-    bytes: int
-    recent_bytes: int
-    """The size of the files that the container has changed within an hour, after its start."""
-    data_bytes: int
-    """The size of the files that look like no cache, no log, and no part of each start."""
+def request_layer_usage(services: Iterable[Service]) -> Call[Usage]:
+    return call(measure_layers, locate_layers(services))
 
 
-Usage = dict[str, list[DirectoryUsage]]
-
-
-class GetLayerUsage(RemoteRequest[Usage]):
-    """The answer has only the services whose containers run on that node."""
-
-    do = "layer_usage"
-    services: Sequence[Service]
-
-    def message(self) -> Mapping[str, object]:
-        return {"layers": locate_layers(self.services)}
-
-    def read(self, answers: Iterable[Answer]) -> Usage:
-        return _parse_usage(last_answer(answers)["usage"])
-
-
-class InspectLayerUsage(GetLayerUsage):
+def inspect_layer_usage(services: Iterable[Service]) -> Call[Usage]:
     """This needs no password for sudo where the node can measure all of its layers by itself."""
-
-    def inspection(self) -> SoftwareRequest[Usage | None]:
-        return _InspectLayers()
+    return replace(request_layer_usage(services), inspection=_InspectLayers())
 
 
 class _InspectLayers(SoftwareRequest[Usage | None]):
@@ -58,28 +32,11 @@ class _InspectLayers(SoftwareRequest[Usage | None]):
         return ("layers",)
 
     def read(self, reply: Reply) -> Usage:
-        return _parse_usage(reply.require_result()["usage"])
+        return from_plain(Usage, reply.require_result()["usage"])
 
 
-@frozen_dataclass
-class LocalLayer:
-    """The size of a layer that is in no volume yet, and the space at the path of its volume."""
-
-    bytes: int
-    used_bytes: int
-    free_bytes: int
-    is_mounted: bool
-
-
-class MeasureLocalLayers(RemoteRequest[dict[str, LocalLayer]]):
-    do = "layer_usage"
-    services: Sequence[Service]
-
-    def message(self) -> Mapping[str, object]:
-        return {"local_layers": {name: volume for name, (volume, _) in locate_layers(self.services).items()}}
-
-    def read(self, answers: Iterable[Answer]) -> dict[str, LocalLayer]:
-        return {name: from_plain(LocalLayer, fields) for name, fields in last_answer(answers)["usage"].items()}
+def request_local_layers(services: Iterable[Service]) -> Call[dict[str, LocalLayer]]:
+    return call(measure_local_layers, {name: volume for name, (volume, _) in locate_layers(services).items()})
 
 
 def locate_layers(services: Iterable[Service]) -> dict[str, tuple[str, str]]:
@@ -98,10 +55,6 @@ def build_layer_place(service: Service) -> LayerPlace:
     top, files = locate_layer(service)
     is_copied = bool(service.layer) and service.locate_layer_files()[0].is_copied
     return LayerPlace(service.name, top, posixpath.dirname(files), is_copied)
-
-
-def _parse_usage(usage: Mapping[str, Sequence[Plain]]) -> Usage:
-    return {name: [from_plain(DirectoryUsage, fields) for fields in directories] for name, directories in usage.items()}
 
 
 def find_main_directory(sizes: Mapping[str, int]) -> str:

@@ -6,13 +6,12 @@ All folders are unpacked beside the present data first, so a copy that fails cha
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable
 from typing import TypeVar
 
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.provision.nodes.privileges import Rights
-from picluster.provision.nodes.requests import CommandRequest, RemoteRequest, Reply, UploadRequest
-from picluster.provision.nodes.shell import Answer
+from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
 
 INCOMING = ".incoming"
 ATTRIBUTES = ("user.*", "trusted.*", "security.capability", "security.NTACL", "system.posix_acl_*")
@@ -96,28 +95,6 @@ class StageArchive(VolumeCommand[None], UploadRequest[None]):
     def pieces(self) -> Iterable[bytes]:
         """Return the chunks of the tar file, which are sent as the command's input."""
         return self.archive
-
-
-class SwapIn(RemoteRequest[list[str]]):
-    """Move these folders of the volume at `path` into the folder `aside`, and put the staged ones in their place."""
-
-    do = "kept"
-    who: str
-    path: str
-    is_copied: bool
-    folders: Sequence[str]
-    aside: str
-    writer: str
-    """The version mark that the new data gets."""
-    containers: Sequence[str] = ()
-    """Those whose layers are replaced with the whole volume. The answer has sentences about them."""
-
-    def message(self) -> Mapping[str, object]:
-        """Return the request's fields as the message for the node's step `swap`."""
-        return {"step": "swap", **super().message()}
-
-    def read(self, answers: Iterable[Answer]) -> list[str]:
-        return [note for answer in answers for note in answer.get("notes", ())]
 
 
 class RemoveIfEmpty(VolumeCommand[bool]):

@@ -6,11 +6,10 @@ stopped for the command, so that nothing else mounts or unmounts the volume mean
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import math
 import posixpath
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 
 from picluster.agent.clients.agents import Agents, holder_of
@@ -23,13 +22,12 @@ from picluster.core.model.services import RunMode, Service, slice_of
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.requests import RemoteRequest, last_answer
+from picluster.provision.nodes.requests import Call, call
 from picluster.provision.nodes.root_access import require_root
-from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.nodes.shell import Shell
 from picluster.services.orders.control import get_service_view
 from picluster.services.orders.owned_stop import OwnedStop
-
-MOST_BYTES = 512 * 1024
+from picluster.services.volume_data.remote.volume_file import FileAnswer, FilePlace, read_volume_file, replace_volume_file
 
 
 @frozen_dataclass
@@ -79,52 +77,6 @@ def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
     )
 
 
-@frozen_dataclass
-class FileAnswer:
-    """A node's answer to `AccessFile`."""
-
-    content: bytes | None
-    """The file's bytes, or None if there is no such file."""
-    is_closed: bool
-    """The volume is not mounted on that node, so nothing was read or written."""
-
-
-class AccessFile(RemoteRequest[FileAnswer]):
-    """Read a file in a volume, or replace it by `new` if it still has the `old` content."""
-
-    do = "volume_file"
-    file: VolumeFile
-    old: bytes | None = None
-    new: bytes | None = None
-    opens_volume: bool = False
-
-    def message(self) -> Mapping[str, object]:
-        """Return the message for the node: which file, any new content with the hash of the old, and how to mount the
-        volume."""
-        volume = self.file.volume
-        message: dict[str, object] = {
-            "volume": volume.path,
-            "copied": volume.is_copied,
-            "path": self.file.path,
-            "most_bytes": MOST_BYTES,
-        }
-        if self.new is not None:
-            message["content"] = base64.b64encode(self.new).decode()
-            message["expected"] = None if self.old is None else hashlib.sha256(self.old).hexdigest()
-            message["slice"] = slice_of(self.file.service.name)
-        if self.opens_volume:
-            message |= {
-                action: [*VOLUME_CLIENT.split(), action, volume.name, self.file.service.name] for action in ("open", "close")
-            }
-        return message
-
-    def read(self, answers: Iterable[Answer]) -> FileAnswer:
-        """Decode the file's content, and whether the volume was closed, from the node's last answer."""
-        answer = last_answer(answers)
-        content = answer.get("content")
-        return FileAnswer(None if content is None else base64.b64decode(content), bool(answer.get("closed")))
-
-
 class VolumeFiles:
     """Reads and replaces files in volumes over SSH. Every method raises PiclusterError if it fails."""
 
@@ -141,28 +93,33 @@ class VolumeFiles:
     def read(self, file: VolumeFile) -> bytes | None:
         """Return the file's content, or None if there is no such file. This stops the service if its volume is not
         mounted."""
-        return self._send_to_node_with_data(AccessFile(file)).content
+        return self._send_to_node_with_data(file, lambda place: call(read_volume_file, place)).content
 
     def replace(self, file: VolumeFile, old: bytes | None, new: bytes) -> None:
         """Replace the file's content by `new`, provided that it still is `old`. Owner and mode stay."""
-        self._send_to_node_with_data(AccessFile(file, old, new))
+        digest = None if old is None else hashlib.sha256(old).hexdigest()
+        slice_name = slice_of(file.service.name)
+        self._send_to_node_with_data(file, lambda place: call(replace_volume_file, place, new, digest, slice_name))
 
-    def _send_to_node_with_data(self, request: AccessFile) -> FileAnswer:
+    def _send_to_node_with_data(self, file: VolumeFile, request_for: Callable[[FilePlace], Call[FileAnswer]]) -> FileAnswer:
         """Send the request to the node that has the file's volume, and return its answer.
 
         If a copied volume is not mounted, this stops the service, moves its address to a node with the data if needed, and
         mounts the volume for this request. The caller ends the stop. Raises ProvisionError if the volume cannot be mounted.
         """
-        service = request.file.service
-        volume = request.file.volume
+        service = file.service
+        volume = file.volume
+        place = FilePlace(volume.path, volume.is_copied, file.path)
         if not volume.is_copied or service.run is RunMode.EVERYWHERE:
-            return self._ask_node(self._choose_node(volume), request)
+            return self._ask_node(self._choose_node(volume), request_for(place))
         holder = self._find_holder(service)
-        if holder in volume.nodes and not (answer := self._ask_node(holder, request)).is_closed:
+        if holder in volume.nodes and not (answer := self._ask_node(holder, request_for(place))).is_closed:
             return answer
         require_root(self._pool, (node for node in self._inventory.nodes if node.name in volume.nodes))
         self._stop.stop([service.name])
-        answer = self._ask_node(self._move_address_to_data(request.file), replace(request, opens_volume=True))
+        opening, closing = ([*VOLUME_CLIENT.split(), action, volume.name, service.name] for action in ("open", "close"))
+        request = request_for(replace(place, open_command=opening, close_command=closing))
+        answer = self._ask_node(self._move_address_to_data(file), request)
         if answer.is_closed:
             raise ProvisionError(f"the volume {volume.name} cannot be mounted on {self.node}. See picluster doctor")
         return answer
@@ -201,7 +158,7 @@ class VolumeFiles:
                 return nodes_with_data[0]
         raise ProvisionError(f"no node with the data of {service.name} holds its address. See picluster services")
 
-    def _ask_node(self, name: str, request: AccessFile) -> FileAnswer:
+    def _ask_node(self, name: str, request: Call[FileAnswer]) -> FileAnswer:
         """Send the request to the named node, note that node, and return its answer. Raises ProvisionError."""
         self.node = name
         nodes = [node for node in self._inventory.nodes if node.name == name]

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import json
 import time
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from picluster.core.mount_table import OWN_MOUNTS, parse_mounts
 from picluster.core.node_stores import Fate
@@ -26,7 +26,6 @@ from picluster.provision.remote.places import (
     mount_temporarily,
     read_json_note,
 )
-from picluster.provision.remote.protocol import ControllerChannel
 from picluster.provision.remote.replicator import REPLICATOR
 from picluster.provision.remote.steps.files import put_file
 from picluster.provision.remote.steps.stores import delete_owned
@@ -37,21 +36,12 @@ DETACH_S = 10.0
 MEASURE_S = 120.0
 
 
-def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    """Handle the request `delete_volume`: delete a volume from this node, or with `only_measure` report its size. `disk` is
-    a serial number, and `folder` a plain directory that goes with the volume, like all that its `containers` have."""
-    name = request["name"]
-    disk = request["disk"]
-    try:
-        if request.get("only_measure"):
-            channel.send("measured", bytes=measure_volume(node, name, disk))
-            return
-        with lock_node(node, request.get("who", "")):
-            for container in request["containers"]:
-                delete_owned(node, (Fate.DATA, Fate.LOG), "container", container)
-            delete_volume_data(node, name, disk, request["folder"])
-    except OSError as error:
-        raise Failure(f"{error.filename}: {error.strerror}") from error
+def delete_volume(node: Node, who: str, name: str, serial: str, folder: str, containers: Sequence[str]) -> None:
+    """Delete a volume's files and its record for good, the plain `folder` if one is named, and all of `containers`."""
+    with lock_node(node, who):
+        for container in containers:
+            delete_owned(node, (Fate.DATA, Fate.LOG), "container", container)
+        delete_volume_data(node, name, serial, folder)
 
 
 def measure_volume(node: Node, name: str, serial: str) -> int:

@@ -6,7 +6,7 @@ Each is a part of a version, `SERVICE DIGEST image` (`picluster.provision.versio
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from picluster.provision.remote.manifest import ensure_state_directory
@@ -33,7 +33,7 @@ def record_earlier_images(node: Node, parts: Iterable[str]) -> None:
         put_file(ensure_state_directory(node, "stamps") / STAMP, "\n".join(images).encode(), 0o600)
 
 
-def inherit_earlier_images(node: Node, renamed: dict[str, str]) -> None:
+def inherit_earlier_images(node: Node, renamed: Mapping[str, str]) -> None:
     """Record all images that renamed services have had as earlier images of their new names. `renamed` maps each old name to
     the new one."""
     parts = list_earlier_images(node)

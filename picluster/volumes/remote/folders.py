@@ -1,4 +1,4 @@
-"""The marks of folders, this node's note of the folders that have had data, and the services that await a restore.
+"""The marks of folders, and this node's note of the folders that have had data.
 
 `picluster.volumes.rules.uncopied_folders` has their meaning.
 """
@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from picluster.core.model.serialization import from_plain, to_plain
 from picluster.provision.remote.manifest import ensure_state_directory
 from picluster.provision.remote.node import STATE, Node
 from picluster.provision.remote.places import (
@@ -21,10 +23,8 @@ from picluster.provision.remote.places import (
     read_mount_table,
     write_json_note,
 )
-from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.files import put_file, write_content
-from picluster.volumes.remote import earlier_images
 from picluster.volumes.remote.copies import read_attribute
+from picluster.volumes.rules.data_marks import Folder, FolderNeed
 
 MARK = "user.picluster.folder"
 """An extended attribute (man 7 xattr). A file would keep PostgreSQL from taking the folder."""
@@ -32,23 +32,18 @@ WRITER = "trusted.picluster.update"
 NEEDS = f"{STATE}/needs.json"
 """The file that notes which folders have had data. It has this node's under `own` by path, and those of `others` by node and
 path."""
-AWAITED = f"{STATE}/awaited"
-AWAIT_DROP_IN = "/etc/systemd/system/{}.d/picluster-await.conf"
 IN_MEMORY = ("tmpfs", "ramfs")
 NETWORK_FILE_SYSTEMS = ("nfs", "cifs", "smb", "fuse", "ceph", "autofs")
 MOST_REPLACED = 8
 
 
-def inspect_folder(node: Node, path: str) -> dict[str, Any]:
-    """Return a folder's identity mark, its mount point, and whether it has files and was used, as the fields of `Folder`.
-    Raises OSError."""
+def inspect_folder(node: Node, path: str) -> Folder:
+    """Raises OSError."""
     is_filled = has_files(node.locate(path))  # first, since that may mount it
-    state = {
-        "mount": _find_mount(node, path)[0],
-        "is_filled": is_filled,
-        "was_used": bool(read_writer_mark(node.locate(path))),
-    }
-    return {**read_folder_mark(node.locate(path)), **state}
+    mount = _find_mount(node, path)[0]
+    was_used = bool(read_writer_mark(node.locate(path)))
+    mark = from_plain(Folder, read_folder_mark(node.locate(path)))
+    return replace(mark, mount=mount, is_filled=is_filled, was_used=was_used)
 
 
 def read_writer_mark(folder: Path) -> str:
@@ -114,19 +109,17 @@ def advance_folder_position(node: Node, path: str, position: str) -> None:
         needs.get("own", {}).get(path, {})["floor"] = position
 
 
-def note_needs(node: Node, request: dict[str, Any]) -> None:
-    """Store the controller's list of the folders that have had data and of earlier images, and claim the requested folders
-    (step `needs`). What this node has noted by itself meanwhile stays."""
+def store_needs(
+    node: Node, own: Mapping[str, FolderNeed], others: Mapping[str, Mapping[str, FolderNeed]], paths: Collection[str]
+) -> None:
+    """Store the controller's list of the folders that have had data. Of its own, the node keeps only those at `paths`.
+    What it has noted by itself meanwhile stays."""
     with _edit_needs(node) as needs:
         confirmed_needs = {path: need for path, need in needs.get("own", {}).items() if not need.get("is_guess")}
-        local_needs = {**request["own"], **confirmed_needs}
+        local_needs = {**own, **confirmed_needs}
         needs.update(
-            own={path: local_needs[path] for path in local_needs if path in request["paths"]}, others=request["others"]
+            own=to_plain({path: local_needs[path] for path in local_needs if path in paths}), others=to_plain(others)
         )
-    earlier_images.record_earlier_images(node, request["earlier_images"])
-    earlier_images.inherit_earlier_images(node, request["renamed"])
-    for path in request["claim"]:
-        claim_folder(node, path)
 
 
 def forget_folder(node: Node, path: str) -> None:
@@ -135,49 +128,6 @@ def forget_folder(node: Node, path: str) -> None:
     with _edit_needs(node) as needs:
         for needs_by_path in (needs.get("own", {}), *needs.get("others", {}).values()):
             needs_by_path.pop(path, None)
-
-
-def accept_folders_as_they_are(node: Node, request: dict[str, Any]) -> None:
-    """Make the present content of the requested folders the volumes' data, since the owner has given up what they had before
-    (step `give_up`)."""
-    for path in request["paths"]:
-        claim_folder(node, path, anew=True)
-
-
-def await_restores(node: Node, request: dict[str, Any]) -> None:
-    """Keep some services from starting until their data is restored, and release others (step `await`). `request` has the
-    keys `hold`, `release` (the services that may start again) and optionally `programs`. If any service is held or released,
-    systemd is reloaded.
-
-    `hold` maps each service to its unit and a drop-in that refuses a start while the service's marker file exists.
-    `programs` has the scripts that the drop-in calls, by path, since a new card lacks them.
-    """
-    for path, program in request.get("programs", {}).items():
-        if not node.locate(path).exists():
-            context = StepContext(node)
-            write_content(context, path, program.encode(), 0o755, f"{os.geteuid()}:{os.getegid()}")
-    for service, (unit, text) in request["hold"].items():
-        put_file(ensure_state_directory(node, "awaited") / service, unit.encode(), 0o644)
-        drop_in = node.locate(AWAIT_DROP_IN.format(unit))
-        drop_in.parent.mkdir(parents=True, exist_ok=True)
-        put_file(drop_in, text.encode(), 0o644)
-    if release_awaiting_services(node, request["release"]) or request["hold"]:
-        node.commands.run("systemctl", "daemon-reload")
-
-
-def release_awaiting_services(node: Node, services: list[str]) -> bool:
-    """Remove the markers and drop-ins that keep these services from starting before a restore. Returns whether any of them
-    was held."""
-    held_services = [service for service in services if service in list_awaiting_services(node)]
-    for service in held_services:
-        node.locate(AWAIT_DROP_IN.format(node.read_text(f"{AWAITED}/{service}"))).unlink(missing_ok=True)
-        node.locate(f"{AWAITED}/{service}").unlink()
-    return bool(held_services)
-
-
-def list_awaiting_services(node: Node) -> list[str]:
-    """Return the names of the services that may not start until their data is restored."""
-    return sorted(file.name for file in node.locate(AWAITED).glob("*"))
 
 
 @contextmanager

@@ -17,27 +17,8 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.volumes.rules.data_marks import DataStamp
 from picluster.volumes.rules.snapshots import is_before
-
-
-@frozen_dataclass
-class Stamp:
-    """The metadata that is stored with a volume's data. Earlier releases have left some of it empty."""
-
-    identity: str = ""
-    """An ID that is made when a volume begins, and when the owner gives its data up. An empty one equals any other."""
-    position: str = ""
-    """A counter in the form of a snapshot's name, which grows while the data is written."""
-    time_s: float = 0.0
-    """The time of the last change, since 1970. It only serves people, and data without a position."""
-    replaced: tuple[str, ...] = ()
-    """The identities that the owner has given up for this one."""
-    writer: str = ""
-    """The digest of the version that wrote it."""
-    installed: int = 0
-    """The number of the version that wrote the data."""
-    earlier_images: tuple[str, ...] = ()
-    """The container images from which the data was updated."""
 
 
 @frozen_dataclass
@@ -53,7 +34,7 @@ class Source:
 
     name: str
     """The name of a node, or the ID of a backup."""
-    seen: Stamp | Unknown | None
+    seen: DataStamp | Unknown | None
     """What was found at the source, or None if it was seen to be empty."""
 
 
@@ -79,7 +60,7 @@ class Program:
     """The digests of the versions in whose place it was installed. None: any earlier one."""
 
 
-class Verdict(Enum):
+class StartVerdict(Enum):
     START = auto()
     TRIAL = auto()
     """The data is right, and has never been used by this version."""
@@ -96,7 +77,7 @@ class Verdict(Enum):
 class Admission:
     """The decision of `admit`."""
 
-    verdict: Verdict
+    verdict: StartVerdict
     source: Source | None = None
     """The best source; None if the volume begins empty, or no source has its data."""
     others: tuple[Source, ...] = ()
@@ -114,9 +95,9 @@ def admit(program: Program | None, need: Need | None, sources: Sequence[Source],
     `need` is None for a new volume. Without a `program`, only the data is chosen. `consent` names a source that the owner
     has chosen, which gets `START` without any check. Of equal sources the first one wins.
     """
-    stamps = {source: source.seen for source in sources if isinstance(source.seen, Stamp)}
+    stamps = {source: source.seen for source in sources if isinstance(source.seen, DataStamp)}
     if consented_source := next((source for source in sources if consent and source.name == consent), None):
-        return Admission(Verdict.START, consented_source, tuple(other for other in stamps if other != consented_source))
+        return Admission(StartVerdict.START, consented_source, tuple(other for other in stamps if other != consented_source))
     candidates = [source for source, stamp in stamps.items() if need is None or _matches_identity(stamp, need.identity)]
     best = next(
         (source for source in candidates if not any(is_ahead(stamps[other], stamps[source]) for other in candidates)),
@@ -125,49 +106,49 @@ def admit(program: Program | None, need: Need | None, sources: Sequence[Source],
     others = tuple(source for source in stamps if source != best)
     has_all_data = need is not None and best is not None and best.name in need.current
     unseen = () if has_all_data else tuple(source for source in sources if isinstance(source.seen, Unknown))
-    answer = Admission(Verdict.START, best, others, unseen)
+    answer = Admission(StartVerdict.START, best, others, unseen)
     if unseen:
-        return replace(answer, verdict=Verdict.WAIT)
+        return replace(answer, verdict=StartVerdict.WAIT)
     if best is None:
         if others:
-            return replace(answer, verdict=Verdict.ASK)
-        return replace(answer, verdict=Verdict.LOST if need else Verdict.START)
+            return replace(answer, verdict=StartVerdict.ASK)
+        return replace(answer, verdict=StartVerdict.LOST if need else StartVerdict.START)
     if need and stamps[best].identity == need.identity and is_before(stamps[best].position, need.floor):
-        return replace(answer, verdict=Verdict.ASK)
+        return replace(answer, verdict=StartVerdict.ASK)
     if (
         need
         and not has_all_data
         and any(other.name in need.current or _is_rival(stamps[other], stamps[best], need) for other in others)
     ):
-        return replace(answer, verdict=Verdict.ASK)
+        return replace(answer, verdict=StartVerdict.ASK)
     return replace(answer, verdict=_judge_version(program, stamps[best])) if program else answer
 
 
-def is_ahead(stamp: Stamp, other: Stamp) -> bool:
+def is_ahead(stamp: DataStamp, other: DataStamp) -> bool:
     """Return whether `stamp` is known to belong to newer data than `other`. Positions only count within one identity."""
     if stamp.position and other.position and _matches_identity(stamp, other.identity):
         return is_before(other.position, stamp.position)
     return stamp.time_s > other.time_s > 0
 
 
-def _matches_identity(stamp: Stamp, identity: str) -> bool:
+def _matches_identity(stamp: DataStamp, identity: str) -> bool:
     """Return whether the stamp has this identity, or has replaced it. An empty identity matches any other."""
     return not identity or not stamp.identity or identity in (stamp.identity, *stamp.replaced)
 
 
-def _is_rival(stamp: Stamp, best: Stamp, need: Need) -> bool:
+def _is_rival(stamp: DataStamp, best: DataStamp, need: Need) -> bool:
     """Return whether the data with `stamp` could be the right one too, since nothing shows that `best` is better."""
     if not _matches_identity(best, stamp.identity):
         return not need.identity or not 0 < stamp.time_s < best.time_s
     return not (stamp.position and best.position) and not (stamp.time_s and best.time_s)
 
 
-def _judge_version(program: Program, stamp: Stamp) -> Verdict:
+def _judge_version(program: Program, stamp: DataStamp) -> StartVerdict:
     """Return whether this version may start on the data, needs a trial, or is older than the version that wrote it."""
     is_installed_later = program.number > stamp.installed
     has_replaced = is_installed_later and (program.replaces is None or stamp.writer in program.replaces)
     if stamp.writer and (stamp.writer == program.digest or has_replaced):
-        return Verdict.START
+        return StartVerdict.START
     if {*program.images} & {*stamp.earlier_images} or (stamp.writer and not is_installed_later):
-        return Verdict.LATER
-    return Verdict.TRIAL if stamp.writer else Verdict.START
+        return StartVerdict.LATER
+    return StartVerdict.TRIAL if stamp.writer else StartVerdict.START

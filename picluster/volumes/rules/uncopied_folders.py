@@ -8,42 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
-from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
+from picluster.volumes.rules.admission import Need, Source, Unknown
+from picluster.volumes.rules.data_marks import DataStamp, Folder, FolderNeed
 
 UNMARKED = "unmarked"
 DISK_MOUNT_PARENTS = ("/mnt", "/media")
-
-
-@frozen_dataclass
-class Folder:
-    """What is at the path of a volume."""
-
-    identity: str = ""
-    """The identity in the folder's mark; empty if it has no mark."""
-    position: str = ""
-    """A position that grows with each backup."""
-    replaced: tuple[str, ...] = ()
-    mount: str = "/"
-    """Where its file system is mounted."""
-    is_filled: bool = False
-    was_used: bool = False
-    """Whether a version has marked it as its own."""
-
-
-@frozen_dataclass
-class FolderNeed:
-    """The note that a folder on one node has had data."""
-
-    identity: str = ""
-    """`on:MOUNT` where the file system takes no mark. Empty: it is not known."""
-    mount: str = ""
-    floor: str = ""
-    """The folder's position at its last backup or restore. An old copy of the disk has a lower one."""
-    is_guess: bool = False
-    """Whether this is only assumed, until the nodes that would know have answered."""
 
 
 def build_folder_source(node: str, path: str, folder: Folder, need: FolderNeed | None) -> Source:
@@ -52,11 +23,11 @@ def build_folder_source(node: str, path: str, folder: Folder, need: FolderNeed |
     A mark on another file system than before may be that of a disk which was given up.
     """
     if need is None or need.identity == f"on:{folder.mount}" or (folder.identity and need.mount in ("", folder.mount)):
-        return Source(node, Stamp(folder.identity, folder.position, replaced=folder.replaced))
+        return Source(node, DataStamp(folder.identity, folder.position, replaced=folder.replaced))
     if need.mount not in ("", "/", folder.mount):
         return Source(node, Unknown(f"no disk is mounted at {need.mount} on {node}"))
     if folder.is_filled:
-        return Source(node, Stamp(UNMARKED))
+        return Source(node, DataStamp(UNMARKED))
     if need.mount == "/" and folder.mount != "/":
         return Source(node, Unknown(f"a disk is mounted at {folder.mount} on {node}, hiding the original folder"))
     if not need.mount and folder.mount == "/" and any(is_within(path, parent) for parent in DISK_MOUNT_PARENTS):

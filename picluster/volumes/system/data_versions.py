@@ -17,7 +17,8 @@ from picluster.errors import DataElsewhereError
 from picluster.provision import versions
 from picluster.provision.versions import CONSENT, OFFERED_SUFFIX, Version, stamp_name
 from picluster.volumes.remote.copies import find_marked_folder, read_attribute
-from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
+from picluster.volumes.rules.admission import Program, Source, StartVerdict, admit
+from picluster.volumes.rules.data_marks import DataStamp
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE
 
 MARK = "trusted.picluster.update"
@@ -69,12 +70,12 @@ def find_version_refusal(
     if data_version.digest == installed.digest or (data_version.digest and data_version.digest == offered.digest):
         return None
     consent_file = stamps / CONSENT.format(volume)
-    source = Source(volume, Stamp(writer=data_version.digest, installed=data_version.number))
+    source = Source(volume, DataStamp(writer=data_version.digest, installed=data_version.number))
     is_agreed = consent_file.exists() and consent_file.read_text(encoding="ascii") == installed.digest
     is_agreed = is_agreed and installed.number > data_version.number
     verdict = admit(build_admission_program(installed, stamps), None, [source], volume if is_agreed else "").verdict
-    if verdict is not Verdict.START:
-        return Code.OUTDATED if verdict is Verdict.LATER else Code.UNTRIED
+    if verdict is not StartVerdict.START:
+        return Code.OUTDATED if verdict is StartVerdict.LATER else Code.UNTRIED
     if marks and installed.digest and installed.number > offered.number:
         with suppress(OSError):  # a full volume must not stop its service; the next poll tries again
             os.setxattr(folder, MARK, installed.mark.encode())

@@ -22,8 +22,9 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.places import read_json_note
 from picluster.volumes.remote import folders
-from picluster.volumes.rules.admission import Verdict, admit
-from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed, build_folder_need, build_folder_source
+from picluster.volumes.rules.admission import StartVerdict, admit
+from picluster.volumes.rules.data_marks import FolderNeed
+from picluster.volumes.rules.uncopied_folders import build_folder_need, build_folder_source
 from picluster.volumes.system.data_versions import find_newest_versions, find_version_refusal
 
 REFUSED = 3
@@ -32,10 +33,10 @@ REFUSED = 3
 def find_folder_refusal(node: Node, path: str) -> Code | None:
     """Return why the folder is not the data of its volume, or None if it is. Raises OSError or Failure."""
     stored_need = read_json_note(node, folders.NEEDS).get("own", {}).get(path)
-    folder = from_plain(Folder, folders.inspect_folder(node, path))
+    folder = folders.inspect_folder(node, path)
     need = from_plain(FolderNeed, stored_need) if stored_need else None
     verdict = admit(None, build_folder_need("", folder, need), [build_folder_source("", path, folder, need)]).verdict
-    return {Verdict.START: None, Verdict.ASK: Code.DATA_FOREIGN}.get(verdict, Code.DATA_MISSING)
+    return {StartVerdict.START: None, StartVerdict.ASK: Code.DATA_FOREIGN}.get(verdict, Code.DATA_MISSING)
 
 
 def check_and_mark_folders(node: Node, service: str, paths: Mapping[str, str]) -> Code | None:

@@ -10,7 +10,7 @@ from picluster.apps.moves.folder_matching import FolderPair
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
-from picluster.services.volume_data.incoming_data import SwapIn
+from picluster.services.volume_data.remote.kept import swap_staged_data
 from tests.apps.compose.test_apps import Desk
 from tests.apps.moves import test_transfer
 from tests.apps.moves.test_transfer import Node, replace_program
@@ -29,7 +29,8 @@ def migration(tmp_path, monkeypatch):
     send = move_in.send
 
     def send_or_swap(shell, request):
-        return (top / ".incoming/0").rename(top / "data") if isinstance(request, SwapIn) else send(shell, request)
+        is_swap = getattr(request, "function", None) is swap_staged_data
+        return (top / ".incoming/0").rename(top / "data") if is_swap else send(shell, request)
 
     monkeypatch.setattr(move_in, "send", send_or_swap)
     monkeypatch.setattr(move_in, "read_for_nodes", lambda _path: (None, ""))

@@ -12,7 +12,6 @@ from picluster.controller.cluster import config_push
 from picluster.controller.cluster.commands import final_plan
 from picluster.controller.commands import membership_editor
 from picluster.controller.commands.up_run import UpRun, UpSettings
-from picluster.controller.edits.remote import carry
 from picluster.controller.plan.commands.local_copy import APPLIED, record_restored_folder
 from picluster.core.system.files import create_file
 from picluster.errors import PiclusterError
@@ -24,6 +23,7 @@ from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.volumes.remote import holdings
 from tests.controller.agents import TEXT, Agents, written
+from tests.support.calls import answer_directly
 
 pytestmark = pytest.mark.slow
 
@@ -46,16 +46,13 @@ class Pis(Agents):
         return shell
 
     def _talk(self, name, talk_to_agent, request, blobs=()):
-        if request["do"] not in ("holdings", "edit"):
+        if not request.get("function", "").startswith((holdings.__name__, "picluster.controller.edits.")):
             return talk_to_agent(request, blobs)
         node = Node(str(self._folder / name), None)
         for folder in ("/run", "/etc/picluster"):
             node.locate(folder).mkdir(parents=True, exist_ok=True)
         node.locate(holdings.INVENTORY).write_bytes(self.machines[name].files[TEXT])
-        if request["do"] == "holdings":
-            return [holdings.collect_holdings(node, [])]
-        carry.serve(None, node, request)
-        return []
+        return answer_directly(node, request)
 
     def list_files(self):
         return [dict(machine.files) for machine in self.machines.values()]

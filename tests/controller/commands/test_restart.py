@@ -8,8 +8,8 @@ import pytest
 
 from picluster.controller.commands.restart import name_waiting_edits
 from picluster.controller.edits.guard import record_settings
+from picluster.controller.edits.holdings import request_holdings
 from picluster.controller.edits.outdated_copies import IfOutdated
-from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.local_copy import LocalFolder
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.inventory.apps import builds_of
@@ -64,7 +64,7 @@ def record_as_applied(folder):
         material = prepare_material(session, inventory, text, print, dry_run=False)
         pinned = read_images_beside(str(session.path))
         local = LocalFolder(session.secrets, inventory, text, material, lambda: pinned, IfOutdated.STOP)
-        answers = send_quietly(session.pool, inventory.nodes, GetHoldings(), 60)
+        answers = send_quietly(session.pool, inventory.nodes, request_holdings(), 60)
         records = {name: answer.value.applied for name, answer in answers.items()}
         record_settings(local, records, inventory.nodes, session.pool, "desk")
 

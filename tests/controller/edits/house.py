@@ -14,20 +14,26 @@ from functools import cache, cached_property
 
 from picluster.backup.places import REPOSITORY
 from picluster.controller.edits.guard import EditGuard
-from picluster.controller.edits.remote import carry
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView, ServiceNodeView, ServiceView
 from picluster.errors import AccessError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.plan import NodePlan, Plan
-from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.volumes.remote import holdings
 from tests.controller.shells import Heard, agents_of
+from tests.support.calls import answer_directly, answer_with, name_called
 from tests.support.local_shell import LocalShell
 
 NAMES = ("pi1", "pi2", "pi3")
+STEPS = {
+    "hold_units": "hold",
+    "copy_volume_data": "copy",
+    "switch_volumes": "switch",
+    "release_units": "release",
+    "record_applied_settings": "applied",
+}
 PLACE = "/var/lib/picluster-volumes"
 parsed = cache(lambda text: load(text, "home.toml"))
 
@@ -157,21 +163,20 @@ class Pi:
         return []
 
     def talk(self, request, _blobs=()):
-        request = json.loads(json.dumps(request))
         with self.house.lock:
-            if request["do"] == "holdings":
-                found = holdings.collect_holdings(self.node, request["paths"])
-                return [{**found, "free": dict.fromkeys(found["free"], self.free_bytes)}]
-            if self.house.cut == (self.name, request["step"]):
+            if name_called(request) == "report_holdings":
+                report = holdings.report_holdings(self.node, request["arguments"]["paths"])
+                found = replace(report.found, free=dict.fromkeys(report.found.free, self.free_bytes))
+                return answer_with(replace(report, found=found))
+            step = STEPS.get(name_called(request))
+            if self.house.cut == (self.name, step):
                 raise AccessError("the connection was cut")
-            if self.house.failing == (self.name, request["step"]):
+            if self.house.failing == (self.name, step):
                 return [{"kind": "failed", "error": "the card is read-only"}]
-            try:
-                carry.serve(None, self.node, request)
-            except Failure as failure:
-                return [{"kind": "failed", "error": str(failure)}]
-            self.house.live()
-        return []
+            [answer] = answer_directly(self.node, request)
+            if answer["kind"] == "result":
+                self.house.live()
+        return [answer]
 
     def close(self):
         pass

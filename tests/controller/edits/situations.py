@@ -54,4 +54,4 @@ class Edit:
                 files[f"{volume.name}.{'drbd' if volume.mirrored else 'btrfs'}"] = volume.reserved_mb
             if node == writer and self._data_bytes:
                 filled[f"{PLACE}/{volume.name}/live" if volume.copy_s else volume.path] = self._data_bytes
-        return Holdings(inventory, files, records, filled=filled, **free(10_000 * MB))
+        return Holdings(inventory, files=files, records=records, filled=filled, **free(10_000 * MB))

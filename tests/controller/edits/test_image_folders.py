@@ -24,7 +24,11 @@ def installed(tmp_path, compose, declared):
 def verdict_of(old, new, having=(), running="", off=""):
     has_volume = "[volumes.wiki]" in old
     files, records = ({"wiki.btrfs": 4_000}, {"wiki": Record(3, 2, "pi1", ("pi1", "pi2"))}) if has_volume else ({}, {})
-    seen = {name: Holdings(load(old, ""), files, records, free={PLACE: 10**11}, text=old) for name in NAMES if name != off}
+    seen = {
+        name: Holdings(load(old, ""), files=files, records=records, free={PLACE: 10**11}, text=old)
+        for name in NAMES
+        if name != off
+    }
     filled = dict.fromkeys({LOCAL} & {*list_paths_to_measure(load(new, ""), seen)}, 9)
     for name in having:
         seen[name] = replace(seen[name], filled=filled, containers=("wiki-web",) * (name == running))

@@ -40,8 +40,8 @@ def judge(folder, before, after, outdated=None):
         copied = [volume.name for volume in volumes if volume.is_copied]
         return Holdings(
             inventory,
-            {f"{name}.btrfs": 4_000 for name in copied},
-            dict.fromkeys(copied, Record(3, 2, "pi1", ("pi1", "pi2"))),
+            files={f"{name}.btrfs": 4_000 for name in copied},
+            records=dict.fromkeys(copied, Record(3, 2, "pi1", ("pi1", "pi2"))),
             filled={volume.path: 9 for volume in volumes if not volume.is_copied},
             free={PLACE: 10**11},
             text=text,

@@ -53,7 +53,7 @@ def test_only_a_majority_can_tell_that_no_backup_has_earlier_data(witnesses, is_
 @pytest.mark.slow
 def test_the_notes_last_from_the_edit_until_the_volume_has_data(tmp_path):
     def list_notes():
-        return {name: holdings.collect_holdings(pi.node, [])["new_volumes"] for name, pi in house.pis.items()}
+        return {name: list(holdings.report_holdings(pi.node).found.new_volumes) for name, pi in house.pis.items()}
 
     house = House(tmp_path, App(nodes=("pi2", "pi3")))
     house.edit(is_removed=True)

@@ -6,7 +6,6 @@ import shutil
 import subprocess
 from contextlib import ExitStack
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -44,11 +43,10 @@ def new_serial():
 def carried(pi, kind, serial=""):
     """What the directory has after all steps."""
     node, disks = pi.node(), [serial] * bool(serial)
-    job = {"name": "diary", "path": "/srv/diary", "kind": kind, "disk": serial, "to": "/srv/diary"}
-    carry.hold_units(node, {"units": ["diary.service"], "edit": {}})
-    carry.copy_volume_data(node, {"copies": [job], "disks": disks})
-    carry.switch_volumes(node, {"names": ["diary"], "disks": disks, "inventory": ""})
-    carry.release_units(node, {"enable": []})
+    carry.hold_units(node, "me", {}, ["diary.service"])
+    carry.copy_volume_data(node, "me", [carry.DataCopy("diary", "/srv/diary", kind, serial, "/srv/diary")], disks)
+    carry.switch_volumes(node, "me", ["diary"], "", disks)
+    carry.release_units(node, "me", [])
     assert not [*pi.at(holdings.VOLUMES_ROOT).glob("diary*")]
     assert not [*pi.at("/run").glob("picluster-edit-*")]
     return pi.at("/srv/diary/note")
@@ -56,20 +54,16 @@ def carried(pi, kind, serial=""):
 
 def brought_back(pi, kind, disks=()):
     """What was set aside is listed, swapped into a folder, and deleted. What the folder had is kept, and comes back too."""
-    volume, answers = {"name": "diary", "path": "/srv/diary", "is_copied": False, "folders": []}, []
-
-    def step(name, **more):
-        request = {"step": name, "volumes": [volume], "disks": disks, **volume, **more}
-        kept.serve(SimpleNamespace(send=lambda _kind, **found: answers.append(found["pieces"])), pi.node(), request)
-        return answers[-1]
+    volume = kept.VolumePlace("diary", "/srv/diary", is_copied=False)
+    node, search = pi.node(), kept.KeptSearch("pi1", [volume], disks)
 
     def swap_in(kind, aside):
-        [piece] = (piece for piece in step("list") if piece["kind"] == kind)
-        assert (piece["volume"], piece["bytes"] > 0) == ("diary", True)
-        step("stage", place=piece["place"])
-        step("swap", folders=piece["folders"], aside=aside, writer="")
-        step("delete", place=piece["place"])
-        assert piece["place"] not in [other["place"] for other in step("list")]
+        [piece] = (piece for piece in kept.list_kept_data(node, search).pieces if piece.kind == kind)
+        assert (piece.volume, piece.bytes > 0) == ("diary", True)
+        kept.stage_kept_data(node, "me", search, piece.place, volume)
+        kept.swap_staged_data(node, "me", kept.Swap(volume.path, False, piece.folders, aside))
+        kept.delete_kept_data(node, "me", search, piece.place)
+        assert piece.place not in [other.place for other in kept.list_kept_data(node, search).pieces]
         return pi.at("/srv/diary/note").read_text()
 
     pi.put("/srv/diary/note", "meanwhile")

@@ -21,6 +21,6 @@ def test_a_service_that_gives_up_one_of_its_volumes_is_stopped_for_that():
     kept = App().text
     both = kept.replace('["data:/data"]', '["data:/data", "cache:/cache"]')
     both += '[volumes.cache]\nnodes = ["pi1", "pi2"]\nkeep = "10 s"\nsize_mb = 300\n'
-    has = Holdings(parsed(both), {"data.btrfs": 300, "cache.btrfs": 300})
+    has = Holdings(parsed(both), files={"data.btrfs": 300, "cache.btrfs": 300})
     verdict = judge_edit(EditSituation(parsed(kept), dict.fromkeys(NAMES, has), frozenset(NAMES)))
     assert (verdict.stops, [volume.name for volume in verdict.removed]) == (("app",), ["cache"])

@@ -35,7 +35,7 @@ def verdict(tmp_path):
             {f"{name}.btrfs": 4_000 for name in names},
             dict.fromkeys(names, Record(3, 2, "pi1", ("pi1", "pi2"))),
         )
-        seen = dict.fromkeys(NAMES, Holdings(load(old, ""), files, records, free={PLACE: 10**11}, text=old))
+        seen = dict.fromkeys(NAMES, Holdings(load(old, ""), files=files, records=records, free={PLACE: 10**11}, text=old))
         return judge_edit(
             EditSituation(load_for_nodes(after, str(tmp_path / "home.toml"))[0], seen, frozenset(NAMES), text=new)
         )

@@ -5,13 +5,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.controller.edits.findings import RefusalCode
-from picluster.controller.edits.holdings import DataLocation, DataMigration, Holdings, Journal
+from picluster.controller.edits.holdings import DataLocation, DataMigration, Holdings, UnfinishedEdit
 from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy
 from picluster.controller.edits.verdict import find_service_needing_up, is_edited, list_paths_to_measure
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.inventory.apps import AppSource, DataFolder, OptionalFiles
-from picluster.volumes.rules.admission import Stamp
-from picluster.volumes.rules.uncopied_folders import FolderNeed
+from picluster.volumes.rules.data_marks import DataStamp, FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
 from tests.controller.edits.situations import COPIED, LIVE, MB, MIRROR, NO_APP, ON_DISK, PLAIN, UNIT, Edit, free, volume_of
 from tests.support.tables import cases
@@ -20,7 +19,7 @@ PAIR = ("pi1", "pi2")
 GROWING = App(size_mb=0)
 GROWN = {"files": {"data.btrfs": 6_000}}
 MOVE = DataMigration(DataLocation(volume_of(COPIED), "btrfs", ("pi1",)), volume_of(MIRROR), ("pi1",))
-JOURNAL = Journal(NAMES, ("app",), (MOVE,))
+JOURNAL = UnfinishedEdit(NAMES, ("app",), (MOVE,))
 REMOVED = {"inventory": parsed(NO_APP.text), "left": {"data": volume_of(COPIED)}}
 KEEP_DROPPED = {"inventory": parsed(PLAIN.text)}
 """As 0.3.0 did it: the file of the copied volume is still there."""
@@ -77,7 +76,7 @@ class NewCards(Edit):
 
     def situation(self):
         now = super().situation()
-        copies = {name: {"data": Stamp(position="3-1")} if name in self.before.nodes else {} for name in NAMES}
+        copies = {name: {"data": DataStamp(position="3-1")} if name in self.before.nodes else {} for name in NAMES}
         seen = {
             name: Holdings() if name in self._names else replace(one, copies=copies[name]) for name, one in now.seen.items()
         }

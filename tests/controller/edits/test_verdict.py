@@ -356,8 +356,8 @@ def test_the_room_at_a_path_is_that_of_the_card_below_its_volume(tmp_path):
     pi.put("/proc/self/mountinfo", "\n".join(mounts))
     pi.at("/srv").mkdir()
     pi.at("/srv/data").symlink_to("/proc")  # it has no free space
-    found = holdings.collect_holdings(pi.node(), ["/srv/data"])
-    assert (found["mounts"], found["free"]["/srv/data"] > 0) == ([], True)
+    found = holdings.report_holdings(pi.node(), ["/srv/data"]).found
+    assert (found.mounts, found.free["/srv/data"] > 0) == ((), True)
 
 
 def test_a_second_interrupted_edit_is_not_taken_for_the_rest_of_the_first(house_with):

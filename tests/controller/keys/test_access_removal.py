@@ -16,7 +16,7 @@ from picluster.controller.cluster.retirement import COPIES, plan_retirement, pla
 from picluster.controller.edits import guard
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.outdated_copies import AppliedSettings, IfOutdated
-from picluster.controller.edits.requests import GetHoldings, NoteAppliedSettings
+from picluster.controller.edits.remote.notes import record_applied_settings
 from picluster.controller.edits.verdict import _refuse_outdated_copy
 from picluster.controller.plan.commands.local_copy import LocalFolder, record_restored_folder
 from picluster.controller.plan.commands.node_material import prepare_material
@@ -37,6 +37,7 @@ from picluster.sites.haproxy import CERTIFICATES
 from picluster.sites.system.wireguard_keys import generate_device_keys
 from picluster.sites.vpn.devices import Device, add_device_section, read_wireguard_setting
 from picluster.sites.vpn.service import CONFIGURATION, UNIT
+from picluster.volumes.remote.holdings import report_holdings
 from tests.controller.keys import table
 from tests.controller.keys.home import Edition, Home, format_toml, make_cards, run_up
 
@@ -90,10 +91,10 @@ class Cluster:
         def answer(node):
             if node.name in self.off or node.name not in self.nodes or str(node.address) == "192.168.1.99":
                 return Outcome(node.name, 0, failure=AccessError("no answer"))
-            if isinstance(request, NoteAppliedSettings):
-                self.records[node.name] = request.settings
+            if getattr(request, "function", None) is record_applied_settings:
+                self.records[node.name] = request.arguments["settings"]
                 return Outcome(node.name, 0)
-            is_holdings = isinstance(request, GetHoldings)
+            is_holdings = getattr(request, "function", None) is report_holdings
             value = self._holdings(node.name) if is_holdings else self.nodes[node.name].answer(request.question)
             return Outcome(node.name, 0, value)
 

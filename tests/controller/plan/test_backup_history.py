@@ -16,8 +16,8 @@ from picluster.inventory import load
 from picluster.provision.node_context import BackupMaterial
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.secrets import Secrets
+from picluster.volumes.rules.data_marks import FolderNeed
 from picluster.volumes.rules.record import Record
-from picluster.volumes.rules.uncopied_folders import FolderNeed
 from tests.controller.edits.house import NAMES, App
 from tests.controller.shells import Heard
 from tests.support.calls import answer_with

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.controller.edits.holdings import Holdings, Journal
+from picluster.controller.edits.holdings import Holdings, UnfinishedEdit
 from picluster.controller.plan.survey import Survey
 from picluster.controller.plan.upgrade_in_one_go import STORED_ORDERS, ClusterStop, find_stopped_services
 from picluster.errors import ProvisionError
@@ -33,9 +33,9 @@ def test_every_node_is_needed():
 
 
 def test_data_that_has_begun_to_move_is_left_alone():
-    require_safety(NodePlan("pi1"), journal=Journal(stopped=("wiki",)))
+    require_safety(NodePlan("pi1"), journal=UnfinishedEdit(stopped=("wiki",)))
     with pytest.raises(ProvisionError, match="has begun to move data"):
-        require_safety(NodePlan("pi1"), journal=Journal(carries=("a migration",)))
+        require_safety(NodePlan("pi1"), journal=UnfinishedEdit(carries=("a migration",)))
 
 
 def test_no_new_image_comes_without_a_trial():

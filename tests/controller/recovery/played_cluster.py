@@ -15,7 +15,7 @@ from picluster.agent.requests import Move, StartService, StopService
 from picluster.backup.commands import chosen_version
 from picluster.backup.requests import BackupListing
 from picluster.controller.commands import recover
-from picluster.controller.edits.holdings import Holdings, Journal
+from picluster.controller.edits.holdings import Holdings, UnfinishedEdit
 from picluster.controller.recovery.commands import node_actions, survey
 from picluster.core.console import dialogue
 from picluster.core.model.services import OrderStorage
@@ -27,9 +27,10 @@ from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.plan import NodePlan
-from picluster.volumes.rules.admission import Stamp
+from picluster.volumes.rules.data_marks import DataStamp
 from tests.controller.recovery.test_decision import BOTH, NOW_S
 from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, cluster, once
+from tests.support.calls import answer_with
 from tests.support.virtual_time import VirtualTime
 
 LEASE_S = 3
@@ -52,11 +53,11 @@ class Pi:
     home: "PlayedCluster"
     name: str
     text: str = ""
-    copy: Stamp | None = None
+    copy: DataStamp | None = None
     data: str = ""
     has_services: bool = False
     held: set = field(default_factory=set)
-    journal: Journal | None = None
+    journal: UnfinishedEdit | None = None
 
     def report(self, _request):
         if not self.text:
@@ -71,9 +72,10 @@ class Pi:
         )
 
     def talk(self, request, _blobs):
-        self.held = (self.held | request["hold"].keys()) - set(request["release"])
+        arguments = request["arguments"]
+        self.held = (self.held | {service["name"] for service in arguments["held"]}) - set(arguments["released"])
         self.home.finish_step()
-        yield {"kind": "done"}
+        yield from answer_with(None)
 
     def run(self, command, _emit, **_options):
         if not self.home.can_write(self.name) or "replicator" in self.home.broken:
@@ -270,7 +272,7 @@ class PlayedCluster(Agents):
         return self.holder == name and self.pis[name].has_services and self.clock.passed_s >= self._held_s + NOTICING_S
 
     def make_current(self, pi, data):
-        pi.copy = pi.copy if data == pi.data else Stamp("id", "4-1", self.clock.time())
+        pi.copy = pi.copy if data == pi.data else DataStamp("id", "4-1", self.clock.time())
         pi.data = data
         self.record = replace(self.record, writer=pi.name, current=(pi.name,), floor=pi.copy.position)
         self.finish_step()

@@ -13,7 +13,7 @@ from picluster.controller.recovery.plan_description import describe_recovery_pla
 from picluster.controller.recovery.surviving_state import CANNOT_LIST_YET, add_repository_listing, build_surviving_state
 from picluster.inventory import load
 from picluster.inventory.editing import add_volume_copy_to_inventory, force_voters_in_inventory
-from picluster.volumes.rules.admission import Stamp
+from picluster.volumes.rules.data_marks import DataStamp
 from picluster.volumes.rules.record import Record, first_turn
 
 TEXT = """# Mine.
@@ -39,11 +39,11 @@ ELSEWHERE = TEXT + 'also = "rest:https://nas.lan/home"\n'
 MIRRORED = ELSEWHERE.replace("10 s", "every write")
 BOTH, ONLY_PI1 = Record(3, 2, "pi1", ("pi1", "pi2"), "id", "3-5"), Record(3, 3, "pi1", ("pi1",), "id", "3-9")
 NOW_S, HOUR_S, EPOCH = 1_800_000_000, 3_600, 1_800_000_000
-NEW_CARD, HALF = "new", Stamp()
+NEW_CARD, HALF = "new", DataStamp()
 
 
 def copy(position, age_s):
-    return Stamp("id", position, NOW_S - age_s)
+    return DataStamp("id", position, NOW_S - age_s)
 
 
 COPY = copy("3-7", 2 * HOUR_S)

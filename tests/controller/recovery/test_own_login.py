@@ -16,7 +16,7 @@ from picluster.cli.main import main
 from picluster.controller.edits import guard
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.outdated_copies import AppliedSettings, IfOutdated
-from picluster.controller.edits.requests import GetHoldings, NoteAppliedSettings
+from picluster.controller.edits.remote.notes import record_applied_settings
 from picluster.controller.edits.verdict import _refuse_outdated_copy
 from picluster.controller.plan.commands.local_copy import LocalFolder
 from picluster.controller.plan.commands.node_material import prepare_material
@@ -42,6 +42,7 @@ from picluster.services.containers.private_values import values_path
 from picluster.services.install.logs import ALLOWANCES
 from picluster.services.updates.node_paths import release_path
 from picluster.services.updates.versions import compute_part_digest
+from picluster.volumes.remote.holdings import report_holdings
 from tests.controller.keys import table
 from tests.controller.keys.home import Edition, Home, apply_parts, format_toml, make_cards, run_up
 from tests.provision.example_nodes import a_file
@@ -103,10 +104,10 @@ class Cluster:
         def answer(name):
             if name in self.off:
                 return Outcome(name, 0, failure=AccessError("no answer"))
-            if isinstance(request, NoteAppliedSettings):
-                self.records[name] = request.settings
+            if getattr(request, "function", None) is record_applied_settings:
+                self.records[name] = request.arguments["settings"]
                 return Outcome(name, 0)
-            is_holdings = isinstance(request, GetHoldings)
+            is_holdings = getattr(request, "function", None) is report_holdings
             return Outcome(name, 0, self._holdings(name) if is_holdings else self.nodes[name].answer(request.question))
 
         return {node.name: answer(node.name) for node in nodes}

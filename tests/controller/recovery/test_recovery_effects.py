@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from picluster.agent.requests import StopService
-from picluster.controller.edits.holdings import Journal
+from picluster.controller.edits.holdings import UnfinishedEdit
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.core.conditions.reasons import Code, make_reason
@@ -220,7 +220,7 @@ def test_edits_reach_the_pis_only_on_request(home_with, settings, unit):
 
 def test_an_interrupted_edit_is_ended_before_the_data_is_chosen(home_with):
     home = home_with(pi2=COPY, backups=[NEWER])
-    home.pis["pi2"].journal = Journal(NAMES, ("diary",))
+    home.pis["pi2"].journal = UnfinishedEdit(NAMES, ("diary",))
     assert (home.recover(), home.starts, home.pis["pi2"].journal) == (0, [("pi2", "backup")], None)
     assert ["pi1" in question for question in home.questions] == [True, True]
 

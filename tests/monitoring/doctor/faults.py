@@ -15,7 +15,7 @@ from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding
 from picluster.monitoring.doctor.signs import ArpReply
 from picluster.services.evidence import NodeLayers
-from picluster.services.layers.usage import DirectoryUsage
+from picluster.services.layers.remote.layer_usage import DirectoryUsage
 from tests.monitoring.doctor.scene import (
     HEALTHY,
     INVENTORY,

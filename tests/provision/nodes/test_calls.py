@@ -4,14 +4,14 @@ import json
 
 import pytest
 
+from picluster.controller.edits.remote.notes import give_up_folders
 from picluster.errors import ProvisionError
 from picluster.power.last_copies import AwaitLastCopies
 from picluster.power.system_update import MarkStandby
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import StepCounts
 from picluster.provision.nodes.privileges import EXIT_NO_PERMISSION, INSPECT_EXIT_OFFSET, Rights
-from picluster.provision.nodes.requests import NO_RESULT, CommandRequest, Reply, SoftwareRequest
-from picluster.volumes.edit_steps import GiveUpFolders
+from picluster.provision.nodes.requests import NO_RESULT, CommandRequest, Reply, SoftwareRequest, call
 from picluster.volumes.node_requests import GiveUpNewerData
 from tests.controller.shells import Answering
 
@@ -87,7 +87,7 @@ def test_answers_that_a_request_does_not_read_are_still_waited_for():
     shell = Answering([{"kind": "wait", "text": "syncing"}, {"kind": "done"}, {"kind": "failed", "error": "read-only"}])
     progress = []
     with pytest.raises(ProvisionError, match="read-only"):
-        send(shell, GiveUpFolders("me", ("/srv/wiki",)), on_progress=progress.append)
+        send(shell, call(give_up_folders, "me", ("/srv/wiki",)), on_progress=progress.append)
     assert progress == ["syncing"]
 
 

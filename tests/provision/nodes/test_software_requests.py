@@ -15,7 +15,7 @@ from picluster.backup.versions import Version
 from picluster.cli.command_line import parse_line
 from picluster.cli.inspection import is_allowed
 from picluster.notifications.commands.notify import AskNotifier
-from picluster.volumes.kept_requests import ListReplacedByRestores
+from picluster.services.volume_data.kept_data import ListReplacedByRestores
 from picluster.volumes.node_requests import GiveUpNewerData, RelayVolumesCommand
 
 VERSION = Version("3fa9", "wiki", 1_700_000_000.0, ("/srv/wiki",))

@@ -78,7 +78,9 @@ def list_unreadable(kind):
         return [wrong for choice in Step.__subclasses__() for wrong in list_unreadable(choice)]
     if dataclasses.is_dataclass(kind) or hasattr(kind, "_fields"):
         return [wrong for part in get_type_hints(kind).values() for wrong in list_unreadable(part)]
-    is_simple = kind in (str, int, float, bool, bytes, type(None), Any) or isinstance(kind, enum.EnumType)
+    is_simple = kind in (str, int, float, bool, bytes, type(None), Any, dataclasses.KW_ONLY) or isinstance(
+        kind, enum.EnumType
+    )
     return [] if is_simple or origin is Literal else [kind]
 
 

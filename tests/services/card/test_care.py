@@ -131,9 +131,9 @@ def test_the_spare_file_does_not_take_the_last_space(node):
 def test_kept_data_is_not_brought_back_if_it_would_fill_the_card(node):
     put(node, "/srv/wiki/page")
     put(node, "/srv/wiki.before-edit/page", 200 * MB)
-    volume = {"name": "wiki", "path": "/srv/wiki", "is_copied": False, "folders": []}
+    volume = kept.VolumePlace("wiki", "/srv/wiki", is_copied=False)
     with pytest.raises(Failure, match="would fill the disk: it needs 200 MB"):
-        kept.serve(None, node, {**volume, "step": "stage", "volumes": [volume], "place": "/srv/wiki.before-edit"})
+        kept.stage_kept_data(node, "me", kept.KeptSearch("pi1", [volume]), "/srv/wiki.before-edit", volume)
     assert [file.name for file in node.locate("/srv/wiki").iterdir()] == ["page"]
 
 
@@ -159,7 +159,7 @@ def test_a_kept_subvolume_is_gone_when_its_deletion_ends(node):
         node.commands.run("btrfs", "subvolume", "create", str(top / "kept/old"))
         put(node, f"{VOLUMES_ROOT}/wiki/kept/old/film", 20 * MB)
         fill(node, "/film")
-        kept.serve(None, node, {"step": "delete", "place": f"{VOLUMES_ROOT}/wiki/kept/old"})
+        kept.delete_kept_data(node, "me", kept.KeptSearch("pi1"), f"{VOLUMES_ROOT}/wiki/kept/old")
         assert not (top / "kept/old").exists()
         assert node.commands.run("btrfs", "subvolume", "list", "-d", str(top)) == []
     finally:

@@ -16,9 +16,11 @@ from picluster.services.commands.copy_files import CopyRequest, MissingPathError
 from picluster.services.commands.edit import edit_volume_file
 from picluster.services.files.messages import CopyOrder
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
+from picluster.services.volume_data.remote.volume_file import FileAnswer
 from picluster.services.volume_data.volume_files import VolumeFiles, locate_volume_file
 from tests.controller.shells import Answering, ChildShell, Heard, agents_of
 from tests.provision.remote.stage import Pretended
+from tests.support.calls import answer_with
 from tests.support.notes import reasons_in
 from tests.support.python import PYTHON_WORD
 
@@ -140,10 +142,13 @@ class Failed:
 
 def test_a_failed_service_is_stopped_and_its_volume_opened_where_the_newest_data_is():
     cluster = Failed()
-    shells = {"pi1": Answering([{"kind": "file", "content": "b2s="}]), "pi2": Answering([{"kind": "file", "closed": True}])}
+    shells = {
+        "pi1": Answering(answer_with(FileAnswer(b"ok"))),
+        "pi2": Answering(answer_with(FileAnswer(None, is_closed=True))),
+    }
     with NodePool(lambda node: shells[node.name], Heard().prompts()) as pool:
         agents = agents_of(cluster)
         files = VolumeFiles(pool, INVENTORY, agents, OwnedStop(agents, "edit", Purpose.USE_DATA))
         assert files.read(locate_volume_file(MOVING, "a")) == b"ok"
     assert (cluster.view.stopped, cluster.holder) == (True, "pi1")
-    assert shells["pi1"].requests[0]["open"][-3:] == ["open", "moving", "moving"]
+    assert shells["pi1"].requests[0]["arguments"]["place"]["open_command"][-3:] == ["open", "moving", "moving"]

@@ -9,9 +9,9 @@ from picluster.core.model.serialization import to_plain
 from picluster.inventory import load
 from picluster.provision.remote.node import Node
 from picluster.services.commands.leftover_data import describe_card_usage, find_deletable_folder, find_leftover_volumes
-from picluster.volumes.kept_requests import GetVolumeTraces
+from picluster.services.volume_data.kept_data import read_volume_traces
 from picluster.volumes.remote.delete_volume import delete_volume_data
-from picluster.volumes.remote.holdings import RECORDS, REMOVED_VOLUMES_FILE, VOLUMES_ROOT, collect_holdings
+from picluster.volumes.remote.holdings import RECORDS, REMOVED_VOLUMES_FILE, VOLUMES_ROOT, report_holdings
 from tests.apps.compose.folder import HOME
 
 STAYS = """
@@ -28,7 +28,7 @@ keep = "10 s"
 
 
 def traces_on(node, paths):
-    return GetVolumeTraces(paths).read([collect_holdings(node, paths)])
+    return read_volume_traces(report_holdings(node, paths))
 
 
 @pytest.mark.needs("root", "unshare")  # util-linux, which has losetup

@@ -22,9 +22,9 @@ def read_all(top):
 
 
 def stage(node, folders, directory):
-    [(_, piece)] = find_layers(node, ["/srv/app"], LAYERS)
+    [piece] = find_layers(node, ["/srv/app"], LAYERS)
     top = node.locate("/srv/app")
-    stage_files(node, piece, top, top / ".incoming", {"folders": folders, "directory": directory, "layers": LAYERS})
+    stage_files(node, piece, top / ".incoming", LAYERS["web"], folders, directory)
     return read_all(top / ".incoming")
 
 
@@ -40,7 +40,7 @@ def test_layers_are_listed_unless_they_are_in_use_or_empty(node):
         node.locate("/srv/app/_layers"),
         {"web/old-1/files/a": "1", "web/other-1/files/nas/a": "1", "gone/current/files/a": "1"},
     )
-    pieces = {piece["place"]: (piece["volume"], piece["folders"]) for _, piece in find_layers(node, ["/srv/app"], LAYERS)}
+    pieces = {piece.place: (piece.container, piece.folders) for piece in find_layers(node, ["/srv/app"], LAYERS)}
     assert pieces == {
         f"{SET_ASIDE}/web/1_2027": ("web", ["/photos"]),
         "/srv/app/_layers/web/old-1": ("web", [FILES]),

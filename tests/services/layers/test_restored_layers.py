@@ -2,11 +2,11 @@
 
 import pytest
 
-from picluster.controller.edits.remote.carry import record_renames
+from picluster.controller.edits.remote.notes import record_renames
 from picluster.provision.remote.node import Node
 from picluster.runtime.rules.layer_choice import CURRENT, LayerKey, is_layer_for, plan_layer_change
 from picluster.services.layers.remote.kept_layers import find_layers
-from picluster.services.volume_data.remote.kept import INCOMING, swap_in
+from picluster.services.volume_data.remote.kept import INCOMING, Swap, swap_in
 from tests.services.layers.test_kept_layers import LAYERS, write
 from tests.support.tables import cases
 
@@ -52,17 +52,16 @@ def read_letter_at_next_start(layers):
 )
 def test_what_the_container_starts_with(node, restored, letter, note, kept):
     top = node.locate("/srv/app")
-    record_renames(node, {"old_names": {"web": "noted"}})
+    record_renames(node, "me", {"web": "noted"})
     write(top / INCOMING / "0", {"photos/one": "1"})
     for name, key in restored.items():
         write_layer(top / INCOMING / "0", name, key, name)
-    request = {"path": "/srv/app", "is_copied": False, "folders": [""], "aside": ".replaced-all-1", "writer": ""}
-    said = " ".join(swap_in(node, {**request, "containers": ["web"]}))
+    said = " ".join(swap_in(node, Swap("/srv/app", False, [""], ".replaced-all-1", containers=["web"])))
     assert (read_letter_at_next_start(top / "_layers/web"), note in said, bool(said)) == (letter, True, bool(note))
-    assert [path.name.partition("-")[0] for path, _ in find_layers(node, ["/srv/app"], LAYERS)] == kept
+    assert [piece.path.name.partition("-")[0] for piece in find_layers(node, ["/srv/app"], LAYERS)] == kept
 
 
 def test_a_layer_that_stayed_in_another_volume_is_listed(node):
     assert list(find_layers(node, ["/srv/app"], LAYERS, {"web": "/srv/app"})) == []
-    [(_, piece)] = find_layers(node, ["/srv/app"], LAYERS, {"web": "/srv/ssd"})
-    assert (piece["place"], piece["folders"]) == ("/srv/app/_layers/web/current", [LAYERS["web"]["/"]])
+    [piece] = find_layers(node, ["/srv/app"], LAYERS, {"web": "/srv/ssd"})
+    assert (piece.place, piece.folders) == ("/srv/app/_layers/web/current", [LAYERS["web"]["/"]])

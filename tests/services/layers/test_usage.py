@@ -10,9 +10,9 @@ import pytest
 from picluster.provision.remote.card.containers import StoredContainer
 from picluster.services.checks.storage import check_layers
 from picluster.services.evidence import NodeLayers
-from picluster.services.layers.remote.layer_usage import measure_layer
+from picluster.services.layers.remote.layer_usage import measure_directories
 from picluster.services.layers.update_notices import describe_left_files
-from picluster.services.layers.usage import DirectoryUsage, find_main_directory
+from picluster.services.layers.usage import find_main_directory
 from tests.services.layers.test_placement import APP, read
 
 STARTED_S = 1_000_000
@@ -31,7 +31,7 @@ def measure(folder, files, image=()):
     (configuration := folder / "config.json").touch()
     os.utime(configuration, (STARTED_S,) * 2)
     container = StoredContainer("news-web", "id", folder / "podman/diff", configuration)
-    return [DirectoryUsage(**fields) for fields in measure_layer(folder / "files", container, NOW_S)]
+    return measure_directories(folder / "files", container, NOW_S)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from picluster.errors import PiclusterError, UseUnknownError
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.services.volume_data.incoming_data import DiscardIncoming, StageArchive
-from picluster.services.volume_data.remote.kept import swap_in
+from picluster.services.volume_data.remote.kept import Swap, swap_in
 
 pytestmark = pytest.mark.needs("root", "unshare")
 
@@ -31,7 +31,7 @@ def on_node(volume, script, content=b""):
 
 
 def swap(volume, folder):
-    swap_in(Node(), {"path": str(volume), "is_copied": False, "folders": [folder], "aside": ".replaced", "writer": ""})
+    swap_in(Node(), Swap(str(volume), False, [folder], ".replaced"))
 
 
 @pytest.fixture

@@ -21,8 +21,9 @@ from picluster.errors import AccessError, PiclusterError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.commands import kept_data, leftover_data, recreate
+from picluster.services.volume_data.kept_data import VolumeTraces
+from picluster.services.volume_data.remote.kept import KeptPiece
 from picluster.volumes.commands.newest_backup import describe_newest_backup
-from picluster.volumes.kept_requests import KeptPiece, VolumeTraces
 from tests.controller.shells import Answering, Heard
 from tests.support.tables import cases
 

@@ -1,14 +1,15 @@
 """Which data a program is admitted to, case by case."""
 
-from picluster.volumes.rules.admission import Need, Program, Source, Stamp, Unknown, Verdict, admit
+from picluster.volumes.rules.admission import Need, Program, Source, StartVerdict, Unknown, admit
+from picluster.volumes.rules.data_marks import DataStamp
 from tests.support.tables import cases
 
-START, TRIAL, LATER, WAIT, ASK, LOST = Verdict
+START, TRIAL, LATER, WAIT, ASK, LOST = StartVerdict
 AWAY, OURS, CERTAIN = Unknown("it is off"), Need("x"), Need("x", ("pi1",))
 
 
 def data(position="", time_s=0.0, identity="x", **more):
-    return Stamp(identity, position, time_s, **more)
+    return DataStamp(identity, position, time_s, **more)
 
 
 SOURCES = {
@@ -37,7 +38,7 @@ SOURCES = {
 def test_which_source_is_taken(need, seen, verdict, name):
     answer = admit(None, need, [Source(*pair) for pair in seen.items()])
     assert (answer.verdict, answer.source and answer.source.name) == (verdict, name)
-    assert {one.name for one in answer.others} == {key for key, one in seen.items() if isinstance(one, Stamp)} - {name}
+    assert {one.name for one in answer.others} == {key for key, one in seen.items() if isinstance(one, DataStamp)} - {name}
 
 
 @cases("need, seen", {name: case[:2] for name, case in SOURCES.items()})
@@ -53,16 +54,16 @@ SECOND = Program("two", 20, ("image 2",), frozenset({"one"}))
 @cases(
     "program, stamp, verdict",
     {
-        "its own data, also by a later number": (SECOND, Stamp(writer="two", installed=99), START),
-        "data without a mark": (SECOND, Stamp(), START),
-        "that of the version which it has replaced": (SECOND, Stamp(writer="one", installed=10), START),
-        "which was installed again elsewhere": (SECOND, Stamp(writer="one", installed=30), LATER),
-        "it has missed an update": (SECOND, Stamp(writer="three", installed=30), LATER),
-        "it was installed later, on a new card": (SECOND, Stamp(writer="three", installed=10), TRIAL),
-        "0.4.0 has installed it later": (Program("two", 20, replaces=None), Stamp(writer="three", installed=10), START),
-        "a backup that has left its image behind": (SECOND, Stamp(earlier_images=("image 2",)), LATER),
-        "a backup of an earlier image": (SECOND, Stamp(earlier_images=("image 0",)), START),
-        "no version is installed": (Program(), Stamp(writer="one", installed=10), LATER),
+        "its own data, also by a later number": (SECOND, DataStamp(writer="two", installed=99), START),
+        "data without a mark": (SECOND, DataStamp(), START),
+        "that of the version which it has replaced": (SECOND, DataStamp(writer="one", installed=10), START),
+        "which was installed again elsewhere": (SECOND, DataStamp(writer="one", installed=30), LATER),
+        "it has missed an update": (SECOND, DataStamp(writer="three", installed=30), LATER),
+        "it was installed later, on a new card": (SECOND, DataStamp(writer="three", installed=10), TRIAL),
+        "0.4.0 has installed it later": (Program("two", 20, replaces=None), DataStamp(writer="three", installed=10), START),
+        "a backup that has left its image behind": (SECOND, DataStamp(earlier_images=("image 2",)), LATER),
+        "a backup of an earlier image": (SECOND, DataStamp(earlier_images=("image 0",)), START),
+        "no version is installed": (Program(), DataStamp(writer="one", installed=10), LATER),
     },
 )
 def test_which_version_may_use_it(program, stamp, verdict):

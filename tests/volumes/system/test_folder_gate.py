@@ -8,6 +8,7 @@ import pytest
 
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import Holdings
+from picluster.controller.edits.remote.notes import give_up_folders
 from picluster.core.conditions.reasons import Code
 from picluster.errors import VolumeError
 from picluster.inventory import load
@@ -15,7 +16,7 @@ from picluster.provision.remote.places import REMOVED_VOLUMES_FILE, VOLUMES_ROOT
 from picluster.provision.versions import CONSENT, Version, stamp_name
 from picluster.volumes.remote import folders
 from picluster.volumes.remote.delete_volume import delete_volume_data
-from picluster.volumes.rules.uncopied_folders import FolderNeed
+from picluster.volumes.rules.data_marks import FolderNeed
 from picluster.volumes.system.folder_gate import admit_folders, check_and_mark_folders
 from tests.provision.remote.stage import Pretended
 from tests.support.tables import cases
@@ -69,7 +70,7 @@ def test_another_folder_starts_only_when_the_owner_has_given_the_data_up(pi, fil
     for name in files or ():
         pi.put(f"{PATH}/{name}", "")
     assert (start(pi), start(pi)) == (code, code)
-    folders.accept_folders_as_they_are(pi.node(), {"paths": [PATH]})
+    give_up_folders(pi.node(), "me", [PATH])
     assert start(pi) is None
     shutil.rmtree(pi.at(PATH))
     pi.at("/srv/old").rename(pi.at(PATH))

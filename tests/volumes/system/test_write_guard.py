@@ -131,15 +131,15 @@ def test_an_edit_brings_the_data_into_the_folder(pi):
     pi.write(b"first")
     pi.use_and_close()
     carry.write_json_note(pi.node, carry.JOURNAL, {"made": []})
-    job = {"name": "diary", "path": "/srv/diary", "kind": "btrfs", "disk": "", "to": "/srv/diary"}
-    carry.serve(None, pi.node, {"step": "copy", "copies": [job], "disks": []})
+    job = carry.DataCopy("diary", "/srv/diary", "btrfs", "", "/srv/diary")
+    carry.copy_volume_data(pi.node, "me", [job], [])
     assert pi.file.read_bytes() == b"today"
     shutil.rmtree(pi.node.locate("/srv/diary.before-edit"))
 
 
 def test_a_purge_deletes_a_folder_that_a_killed_replicator_has_left(pi):
     pi.use_and_close()
-    delete_volume.serve(None, pi.node, {"name": "gone", "disk": "", "folder": "/srv/diary", "containers": []})
+    delete_volume.delete_volume(pi.node, "me", "gone", "", "/srv/diary", [])
     assert not pi.folder.exists()
 
 

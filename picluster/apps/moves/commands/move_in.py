@@ -37,6 +37,7 @@ from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.ssh_session import identify_controller
 from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.requests import call
 from picluster.provision.nodes.shell import Shell
 from picluster.runtime.rules.seed_listing import STORES
 from picluster.services.commands.data_swap import name_replaced_data
@@ -45,7 +46,8 @@ from picluster.services.layers.remote.caches import is_cache
 from picluster.services.layers.usage import make_printable
 from picluster.services.links.name_servers import list_name_servers
 from picluster.services.outgoing.folder_filter import find_private_files
-from picluster.services.volume_data.incoming_data import RemoveIfEmpty, SwapIn
+from picluster.services.volume_data.incoming_data import RemoveIfEmpty
+from picluster.services.volume_data.remote.kept import Swap, swap_staged_data
 from picluster.volumes.install.volume_space import COPIES
 
 MOST_NAMED = 10
@@ -216,7 +218,10 @@ class _IncomingFolders:
         layers = self._layers.get(volume, ())
         folders += list(stage_archived_layers(self._group.host, shell, volume, layers, len(folders)))
         set_aside_name = name_replaced_data(folders)
-        send(shell, SwapIn(identify_controller(), volume.path, volume.is_copied, folders, set_aside_name, ""))
+        send(
+            shell,
+            call(swap_staged_data, identify_controller(), Swap(volume.path, volume.is_copied, folders, set_aside_name)),
+        )
         for pair in (layer.pair for layer in layers if not layer.pair.source):
             transfer.copied[pair] = send(shell, ListFolder(volume, pair.folder, pair.without))
         label_layers(self._group.host, shell, volume, layers)

@@ -15,8 +15,8 @@ from pathlib import Path
 
 from picluster.controller.cluster.revocation import AccessList, plan_revocation
 from picluster.controller.edits.guard import ANSWER_S
-from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.requests import GetHoldings, NoteAppliedSettings
+from picluster.controller.edits.holdings import Holdings, request_holdings
+from picluster.controller.edits.remote.notes import record_applied_settings
 from picluster.controller.plan.applying import STEPS_S
 from picluster.controller.plan.commands.local_copy import record_removal
 from picluster.core.console.dialogue import show_message
@@ -67,7 +67,7 @@ class AccessRemoval:
 
     def _ask_for_holdings(self, nodes: Mapping[str, Node]) -> None:
         self.nodes |= nodes
-        for name, outcome in send_quietly(self.session.pool, nodes.values(), GetHoldings(), ANSWER_S).items():
+        for name, outcome in send_quietly(self.session.pool, nodes.values(), request_holdings(), ANSWER_S).items():
             if outcome.value is None:
                 self.failures[name] = str(outcome.failure)
             else:
@@ -103,7 +103,9 @@ class AccessRemoval:
         pool = self.session.pool
         who = identify_controller()
         set_up = (self.nodes[node] for node, holdings in self.holdings.items() if holdings.text)
-        send_quietly(pool, set_up, NoteAppliedSettings(who, record), ANSWER_S)  # a node that fails gets it with the next run
+        send_quietly(
+            pool, set_up, call(record_applied_settings, who, record), ANSWER_S
+        )  # a node that fails gets it with the next run
         changes = plan_revocation(access, name, self._facts, time.time())
 
         def change_node(node: Node, shell: Shell) -> None:

@@ -12,9 +12,8 @@ from picluster.controller.cluster.installed_inventory import WAITING_TABLES, Ins
 from picluster.controller.commands.cluster_setup import finish_address_returns
 from picluster.controller.commands.up_run import UpRun
 from picluster.controller.edits.guard import ANSWER_S
-from picluster.controller.edits.holdings import Holdings
+from picluster.controller.edits.holdings import Holdings, request_holdings
 from picluster.controller.edits.missing_files import require_app_files
-from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.installed_services import fetch_deployed_files
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.report import Report
@@ -36,7 +35,7 @@ class _StepRun(UpRun):
 
 def fetch_set_up_nodes(session: Session) -> list[Holdings]:
     """Return what each node has that answers and has an inventory."""
-    outcomes = send_quietly(session.pool, session.inventory.nodes, GetHoldings(), ANSWER_S).values()
+    outcomes = send_quietly(session.pool, session.inventory.nodes, request_holdings(), ANSWER_S).values()
     return [outcome.value for outcome in outcomes if outcome.value and outcome.value.inventory]
 
 

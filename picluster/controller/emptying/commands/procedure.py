@@ -18,8 +18,7 @@ from picluster.backup.relocation import BackupMove, copy_backups
 from picluster.controller.cluster.commands.final_plan import is_complete
 from picluster.controller.commands.handover_progress import await_services
 from picluster.controller.commands.membership_editor import MembershipEditor
-from picluster.controller.edits.holdings import collect_used_volumes
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import collect_used_volumes, request_holdings
 from picluster.controller.emptying.edits import (
     BACKUPS,
     Transfer,
@@ -148,7 +147,7 @@ class Emptying:
             return
         cluster = self._connect()
         for _ in cluster.make_wait(RECORDS_S):
-            holdings = send_quietly(pool, [heir], GetHoldings())[heir.name].value
+            holdings = send_quietly(pool, [heir], request_holdings())[heir.name].value
             if holdings and holdings.records.keys() >= {*names}:
                 return
             show_progress(f"waiting until {heir.name} can vote on the volumes")

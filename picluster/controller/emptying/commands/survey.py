@@ -9,28 +9,28 @@ from contextlib import suppress
 from picluster.agent.clients.cluster import Cluster
 from picluster.controller.cluster.membership import Membership
 from picluster.controller.edits.guard import ANSWER_S
-from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import Holdings, request_holdings
 from picluster.controller.emptying.left_behind import Departure, describe_data_left_behind
 from picluster.controller.emptying.plan import Situation, list_data_paths, list_groups
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError
 from picluster.inventory.files import read_for_nodes
-from picluster.provision.commands.ssh_session import Session, identify_controller
+from picluster.provision.commands.ssh_session import Session
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import call
 from picluster.provision.remote.facts import collect_facts
-from picluster.volumes.kept_requests import ListKeptData
+from picluster.services.volume_data.kept_data import build_kept_search
+from picluster.services.volume_data.remote.kept import list_kept_data
 
 LISTING_S = 600.0
 
 
 def fetch_holdings(pool: NodePool, nodes: Iterable[Node], paths: Sequence[str] = ()) -> dict[str, Holdings]:
     """Return the answers of the nodes that give one."""
-    outcomes = send_quietly(pool, nodes, GetHoldings(paths), ANSWER_S)
+    outcomes = send_quietly(pool, nodes, request_holdings(paths), ANSWER_S)
     return {name: outcome.value for name, outcome in outcomes.items() if outcome.value}
 
 
@@ -45,7 +45,7 @@ def survey_data_left_behind(
 ) -> list[str]:
     """Ask the node what it has set aside, and return the lines of `describe_data_left_behind`."""
     asked_nodes = [one for one in inventory.nodes if one.name == node and node in holdings]
-    listings = send_quietly(pool, asked_nodes, ListKeptData(identify_controller(), inventory, node), LISTING_S)
+    listings = send_quietly(pool, asked_nodes, call(list_kept_data, build_kept_search(inventory, node)), LISTING_S)
     kept = listings[node].value if listings else None
     return describe_data_left_behind(Departure(node, inventory, holdings, kept, moved, named), time.time())
 

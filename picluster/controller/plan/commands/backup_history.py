@@ -15,7 +15,7 @@ from picluster.backup.places import REPOSITORY
 from picluster.backup.repository import FOLDER, build_repository
 from picluster.controller.commands.generated_secrets import ASK_S, HAD_DATA, record_that_cluster_had_data
 from picluster.controller.edits.folder_needs import has_replicated_data, knows_of_data
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import request_holdings
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import Backup
 from picluster.core.model.inventory import Inventory, Node
@@ -97,7 +97,7 @@ def record_history(session: Session, inventory: Inventory, reached: Collection[s
     ):
         return
     nodes = [node for node in inventory.nodes if node.name in reached]
-    outcomes = send_quietly(session.pool, nodes, GetHoldings(), ASK_S)
+    outcomes = send_quietly(session.pool, nodes, request_holdings(), ASK_S)
     seen = {name: outcome.value for name, outcome in outcomes.items() if outcome.value and outcome.value.inventory}
     is_settled = seen.keys() >= {*inventory.configuration.voters} or any(map(has_replicated_data, seen.values()))
     if any(map(knows_of_data, seen.values())) and (is_settled or not first_setup.exists()):

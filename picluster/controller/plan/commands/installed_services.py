@@ -10,7 +10,7 @@ from picluster.controller.cluster.installed_inventory import (
     InstalledServices,
     find_installed_services_except,
 )
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import request_holdings
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.core.console.dialogue import show_message
 from picluster.errors import PiclusterError
@@ -77,7 +77,7 @@ def _fetch_installed_except_named(session: Session, settings: UpSettings) -> Ins
     """
     inventory, content = read_for_nodes(session.path)
     outcomes = session.pool.run_on_each(
-        inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking"
+        inventory.nodes, lambda _, shell: send(shell, request_holdings()), ASK_S, "asking"
     ).values()
     names = [service.app_name for name in settings.names for service in services_named(inventory, name)]
     installed = find_installed_services_except(

@@ -18,6 +18,7 @@ from pathlib import Path
 from picluster.controller.cluster.installed_files import InstalledFiles
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.edits.guard import ANSWER_S, record_settings
+from picluster.controller.edits.holdings import request_holdings
 from picluster.controller.edits.outdated_copies import (
     AUTHORITY,
     BACKUP_PASSWORD,
@@ -31,7 +32,6 @@ from picluster.controller.edits.outdated_copies import (
     is_file,
     read_applied_settings,
 )
-from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.protection_costs import refuse_unplanned_backup_edit
 from picluster.core.frozen import frozen_dataclass
@@ -155,7 +155,7 @@ def has_waiting_edits(session: Session, services: Sequence[Service]) -> bool:
         return True
     if not differs_from((copy := _read_copy(session.secrets)).last):
         return False
-    outcomes = send_quietly(session.pool, inventory.nodes, GetHoldings(), ANSWER_S).values()
+    outcomes = send_quietly(session.pool, inventory.nodes, request_holdings(), ANSWER_S).values()
     newest = copy.choose_newest(outcome.value.applied for outcome in outcomes if outcome.value)
     return bool(newest.serial) and differs_from(newest)
 
@@ -209,7 +209,7 @@ class _FolderWithoutFiles:
 def guard_push(session: Session, text: bytes, nodes: Sequence[Node]) -> None:
     """Record that the nodes get the inventory `text` and the cluster key without `up`. Raises ProvisionError instead if that
     would undo what was applied from another copy or give up backups, or if no node answers."""
-    outcomes = send_quietly(session.pool, nodes, GetHoldings(), ANSWER_S)
+    outcomes = send_quietly(session.pool, nodes, request_holdings(), ANSWER_S)
     if outcomes and not any(outcome.ok for outcome in outcomes.values()):
         failures = {name: str(outcome.failure) for name, outcome in outcomes.items()}
         raise ProvisionError("\n".join(describe_failures_by_reason(failures)))

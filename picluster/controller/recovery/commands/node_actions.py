@@ -23,7 +23,8 @@ from picluster.controller.cluster.membership import remove_board_identity
 from picluster.controller.commands.up_run import UpRun
 from picluster.controller.edits.holdings import runners
 from picluster.controller.edits.outdated_copies import AppliedSettings, IfOutdated
-from picluster.controller.edits.requests import ReleaseUnits
+from picluster.controller.edits.remote.carry import release_units
+from picluster.controller.edits.remote.notes import give_up_folders
 from picluster.controller.plan.commands.local_copy import compare_before_recovery, list_revoked
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.plan.parts import PARTS
@@ -60,6 +61,7 @@ from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.requests import call
 from picluster.provision.plan import NodePlan
 from picluster.services.builds.commands.lost_images import describe_lost_images
 from picluster.services.commands.saved_app_marks import send_saved_app_marks
@@ -69,7 +71,7 @@ from picluster.sites.commands.site_users import prepare_userlists, remove_stored
 from picluster.sites.settings import Sites
 from picluster.sites.vpn.devices import remove_device_section
 from picluster.sites.vpn.service import CONFIGURATION, find_vpn_service
-from picluster.volumes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
+from picluster.volumes.edit_steps import request_awaiting, run_edit_step
 from picluster.volumes.node_requests import GiveUpNewerData
 
 RETRY_ADVICE = "Then run picluster recover again"
@@ -145,7 +147,7 @@ class Recovery:
         run_edit_step(
             self._session.pool,
             nodes,
-            lambda node: AwaitRestores(identify_controller(), held.get(node, ()), released.get(node, ())),
+            lambda node: request_awaiting(identify_controller(), held.get(node, ()), released.get(node, ())),
         )
 
     def finish_edit(self, state: SurvivingState) -> None:
@@ -154,7 +156,9 @@ class Recovery:
         self._run_up(names, (), frozenset((*state.silent_nodes, *state.fresh_nodes)))
 
     def drop_journals(self, nodes: Sequence[str]) -> None:
-        run_edit_step(self._session.pool, self._select_nodes(nodes), lambda _node: ReleaseUnits(identify_controller(), ()))
+        run_edit_step(
+            self._session.pool, self._select_nodes(nodes), lambda _node: call(release_units, identify_controller(), ())
+        )
 
     def write_inventory(self, state: SurvivingState, decision: RecoveryDecision) -> None:
         """Write the new voters, epoch and copies to the owner's inventory, forget lost boards, and push it if its epoch is
@@ -342,7 +346,7 @@ class Recovery:
             run_edit_step(
                 self._session.pool,
                 self._select_nodes([name]),
-                lambda _node: GiveUpFolders(identify_controller(), (volume.path,)),
+                lambda _node: call(give_up_folders, identify_controller(), (volume.path,)),
             )
             return
         for _ in Wait(ASK_S):

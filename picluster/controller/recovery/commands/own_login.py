@@ -12,8 +12,7 @@ from picluster.backup.secrets import SHEET_DUE_TEXT
 from picluster.controller.cluster.commands.final_plan import apply_final_plan, find_applied_settings, is_complete
 from picluster.controller.commands.generated_secrets import record_that_cluster_had_data
 from picluster.controller.edits.folder_needs import knows_of_data
-from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.edits.holdings import Holdings, request_holdings
 from picluster.controller.plan.commands.local_copy import record_rebuilt_folder
 from picluster.controller.plan.commands.up_settings import UpSettings
 from picluster.controller.recovery.commands.lost_controller import HOST
@@ -141,7 +140,7 @@ def _fetch_folder(pool: NodePool, inventory: Inventory, path: Path) -> tuple[dic
     failures = {}
     while unknown := {node.name: node for node in inventory.nodes if node.name not in known}:
         known |= unknown
-        for name, outcome in send_quietly(pool, unknown.values(), GetHoldings(), ASK_S).items():
+        for name, outcome in send_quietly(pool, unknown.values(), request_holdings(), ASK_S).items():
             if outcome.value is None:
                 failures[name] = str(outcome.failure)
             elif outcome.value.inventory and outcome.value.inventory.cluster == inventory.cluster:

@@ -1,6 +1,6 @@
 """Lists the layers that no container uses, and prepares their files for `services kept --restore`.
 
-`picluster.runtime.layer_places` describes where layers are. A request's `layers` has, for each container, the paths at
+`picluster.runtime.layer_places` describes where layers are. `layers` has, for each container, the paths at
 which it has its layer and its mounts, each with the folder in the layer's volume, or with None if that is elsewhere.
 """
 
@@ -10,10 +10,10 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Optional
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.places import list_files, locate_in_volume
@@ -23,13 +23,27 @@ from picluster.volumes.remote import swap
 SET_ASIDE = "/var/lib/containers/picluster-layers"
 KIND = "outside-volumes"
 ASIDE_PREFIX = "aside-"
-Destinations = Mapping[str, Optional[str]]  # noqa: UP045  Python 3.9 evaluates this
+Destinations = Mapping[str, str | None]
+
+
+@frozen_dataclass
+class KeptLayer:
+    path: Path
+    files: Path
+    container: str
+    place: str
+    folders: Sequence[str]
+    """The folders of the volume into which its files would go."""
+    is_whole: bool
+    """Whether it can take the place of its container's present layer."""
+    id: str
+    """Only a layer that a fresh one has replaced has one: that in the notice of `ps`, and the same after a failover."""
 
 
 def find_layers(
     node: Node, open_volumes: list[str], layers: Mapping[str, Destinations], layer_volumes: Mapping[str, str] | None = None
-) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield the path and the description of each layer that has files. `open_volumes` are paths, and so are
+) -> Iterator[KeptLayer]:
+    """Yield each layer that has files. `open_volumes` are paths, and so are
     `layer_volumes`, which tell by container where it has its layer now."""
     found = [(path, path, SET_ASIDE) for path in node.locate(SET_ASIDE).glob("[!.]*/[0-9]*") if not path.suffix]
     for files in node.locate(SET_ASIDE).glob("[!.]*/[aco]*/files"):
@@ -54,10 +68,9 @@ def find_layers(
         if targets or path.name.startswith(ASIDE_PREFIX):  # an empty lock file may be all that it has
             is_whole = path.name.startswith(ASIDE_PREFIX) and _has_current_key(path)
             folders = sorted(filter(None, map(destinations.get, targets | {"/"} if is_whole else targets)))
-            piece = {"volume": path.parent.name, "kind": KIND, "place": f"{parent}/{path.parent.name}/{path.name}"}
-            if path.name.startswith(ASIDE_PREFIX):  # as in the notice of `ps`, and the same after a failover
-                piece["id"] = hashlib.sha256(f"{path.parent.name}/{path.name}".encode(errors="replace")).hexdigest()[:8]
-            yield path, {**piece, "folders": folders, "files": str(files), "is_whole": is_whole}
+            name = f"{path.parent.name}/{path.name}"
+            digest = hashlib.sha256(name.encode(errors="replace")).hexdigest() if path.name.startswith(ASIDE_PREFIX) else ""
+            yield KeptLayer(path, files, path.parent.name, f"{parent}/{name}", folders, is_whole, digest[:8])
 
 
 def _has_current_key(layer: Path) -> bool:
@@ -68,31 +81,31 @@ def _has_current_key(layer: Path) -> bool:
         return False
 
 
-def stage_files(node: Node, piece: Mapping[str, Any], top: Path, incoming: Path, request: Mapping[str, Any]) -> None:
-    """Stage a copy of each of the request's `folders`, with the layer's files below its `directory` laid over it.
+def stage_files(
+    node: Node, layer: KeptLayer, incoming: Path, destinations: Destinations, folders: Sequence[str], directory: str
+) -> None:
+    """Stage a copy of each of the `folders` in `incoming`, with the layer's files below `directory` laid over it.
 
-    Deletions are not repeated. Raises Failure if a file belongs to a mount outside of the volume. A layer that `is_whole`
-    replaces the present one instead, unless a directory is chosen.
+    `incoming` is at the top of the volume. Deletions are not repeated. Raises Failure if a file belongs to a mount outside
+    of the volume. A layer that `is_whole` replaces the present one instead, unless a directory is chosen.
     """
-    folders = request["folders"]
-    destinations = request["layers"][piece["volume"]]
     incoming.mkdir()
-    if piece["is_whole"] and request["directory"] == "/" and folders == [destinations["/"]]:
-        _copy(node, Path(piece["files"]), incoming / "0")
-        forget_notice(node, Path(piece["files"]).parent)
+    if layer.is_whole and directory == "/" and list(folders) == [destinations["/"]]:
+        _copy(node, layer.files, incoming / "0")
+        forget_notice(node, layer.files.parent)
         return
     for number, folder in enumerate(folders):
-        _copy(node, locate_in_volume(top, folder), incoming / str(number))
-    for name in _list_entries(Path(piece["files"])):
-        if not _is_within(name, request["directory"]):
+        _copy(node, locate_in_volume(incoming.parent, folder), incoming / str(number))
+    for name in _list_entries(layer.files):
+        if not _is_within(name, directory):
             continue
         target = _find_target(name, destinations)
-        if (folder := destinations.get(target)) is None:
+        if (destination := destinations.get(target)) is None:
             raise Failure(f"it has files in {target}, which is not in the volume. Choose another directory with --into")
-        place = folder + name[len(target.rstrip("/")) :]
+        place = destination + name[len(target.rstrip("/")) :]
         for number, outer in enumerate(folders):
             if _is_within(place, outer):
-                _place_entry(node, Path(piece["files"] + name), incoming / str(number), Path(place).relative_to(outer))
+                _place_entry(node, Path(f"{layer.files}{name}"), incoming / str(number), Path(place).relative_to(outer))
 
 
 def forget_notice(node: Node, layer: Path) -> None:

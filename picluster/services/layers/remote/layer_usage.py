@@ -1,4 +1,4 @@
-"""The request `layer_usage`: measures the directories in the layers of running containers."""
+"""Measures the directories in the layers of running containers."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import os
 import posixpath
 import shutil
 import time
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.card.containers import StoredContainer, list_containers
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.places import classify_mounts, list_files, locate_in_volume
-from picluster.provision.remote.protocol import ControllerChannel
 from picluster.services.layers.remote.caches import DATABASE, is_cache
 
 SET_ASIDE = "/var/lib/containers/picluster-layers"
@@ -24,13 +24,29 @@ RECENT_S = 3_600.0
 DEPTH = 4
 
 
-def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    if "local_layers" in request:
-        channel.send(
-            "layers", usage={name: _measure_local(node, name, path) for name, path in request["local_layers"].items()}
-        )
-    else:
-        channel.send("layers", usage=measure_layers(node, request["layers"]))
+@frozen_dataclass
+class DirectoryUsage:
+    """The files of a layer in one directory of the container. Deep ones include those below them."""
+
+    path: str
+    bytes: int
+    recent_bytes: int
+    """The size of the files that the container has changed within an hour, after its start."""
+    data_bytes: int
+    """The size of the files that look like no cache, no log, and no part of each start."""
+
+
+Usage = dict[str, list[DirectoryUsage]]
+
+
+@frozen_dataclass
+class LocalLayer:
+    """The size of a layer that is in no volume yet, and the space at the path of its volume."""
+
+    bytes: int
+    used_bytes: int
+    free_bytes: int
+    is_mounted: bool
 
 
 def find_layer_on_card(node: Node, name: str) -> Path | None:
@@ -39,22 +55,24 @@ def find_layer_on_card(node: Node, name: str) -> Path | None:
     return layers / "current" if (layers / "on-card").exists() else None
 
 
-def _measure_local(node: Node, name: str, volume: str) -> dict[str, Any]:
-    """Measure for `picluster upgrade` the files that are still in Podman's layer, or on the card."""
+def measure_local_layers(node: Node, volumes: Mapping[str, str]) -> dict[str, LocalLayer]:
+    """Measure for `picluster upgrade` the files that are still in Podman's layer, or on the card. `volumes` has the path of
+    each container's volume."""
+    return {name: _measure_local(node, name, volume) for name, volume in volumes.items()}
+
+
+def _measure_local(node: Node, name: str, volume: str) -> LocalLayer:
     folders = [container.layer for container in list_containers(node) if container.name == name]
     folders.append(node.locate(f"{SET_ASIDE}/{name}/current/files"))
     top = node.locate(volume)
     space = shutil.disk_usage(next(folder for folder in (top, *top.parents) if folder.exists()))
-    return {
-        "bytes": max(sum(status.st_blocks * 512 for _, status in list_files(folder)) for folder in folders),
-        "used_bytes": space.used,
-        "free_bytes": space.free,
-        "is_mounted": bool(classify_mounts(node).get(volume)),
-    }
+    size = max(sum(status.st_blocks * 512 for _, status in list_files(folder)) for folder in folders)
+    return LocalLayer(size, space.used, space.free, bool(classify_mounts(node).get(volume)))
 
 
-def measure_layers(node: Node, layers: Mapping[str, Sequence[str]]) -> dict[str, list[dict[str, Any]]]:
-    """`layers` has, for each service, the path of its volume and the folder in it with the layer's files."""
+def measure_layers(node: Node, layers: Mapping[str, tuple[str, str]]) -> Usage:
+    """`layers` has, for each service, the path of its volume and the folder in it with the layer's files. The answer has
+    only the services whose containers run here."""
     usage = {}
     for container in list_containers(node):
         if container.name in layers:
@@ -62,23 +80,24 @@ def measure_layers(node: Node, layers: Mapping[str, Sequence[str]]) -> dict[str,
             on_card = find_layer_on_card(node, container.name)
             files = on_card / "files" if on_card else locate_in_volume(node.locate(volume), folder)
             if files.is_dir() and container.configuration.exists():
-                usage[container.name] = measure_layer(files, container, time.time())
+                usage[container.name] = measure_directories(files, container, time.time())
     return usage
 
 
-def measure_layer(files: Path, container: StoredContainer, now_s: float) -> list[dict[str, Any]]:
-    """Return the fields of `picluster.services.layers.usage.DirectoryUsage` for each directory, down to `DEPTH`."""
+def measure_directories(files: Path, container: StoredContainer, now_s: float) -> list[DirectoryUsage]:
+    """Return the usage of each directory of a layer, down to `DEPTH`."""
     started_s = container.configuration.stat().st_mtime
-    directories: dict[str, dict[str, Any]] = {}
+    total, recent, data = Counter[str](), Counter[str](), Counter[str]()
     for path, status in list_files(files):
         name = "/".join(posixpath.dirname(path).split("/")[: DEPTH + 1])
-        sums = directories.setdefault(name, {"path": name, "bytes": 0, "recent_bytes": 0, "data_bytes": 0})
-        sums["bytes"] += status.st_size
+        total[name] += status.st_size
         is_from_start = -1.0 <= status.st_mtime - started_s <= START_S and not DATABASE.fullmatch(path)
         if not is_from_start and not _is_as_in_image(container, path, status):
-            sums["recent_bytes"] += status.st_size * (0 <= now_s - status.st_mtime < RECENT_S)
-            sums["data_bytes"] += status.st_size * (not is_cache(path, status.st_size))
-    return list(directories.values())
+            if 0 <= now_s - status.st_mtime < RECENT_S:
+                recent[name] += status.st_size
+            if not is_cache(path, status.st_size):
+                data[name] += status.st_size
+    return [DirectoryUsage(name, size, recent[name], data[name]) for name, size in total.items()]
 
 
 def _is_as_in_image(container: StoredContainer, path: str, status: os.stat_result) -> bool:

@@ -1,4 +1,4 @@
-"""The request `kept`: lists the data that was set aside on this node, deletes some, or swaps data into a volume.
+"""Lists the data that was set aside on this node, deletes some, or swaps data into a volume.
 
 Each piece stays on the file system of the data that it was, since a move there takes no time and no room:
 
@@ -14,13 +14,15 @@ A volume that has left the inventory is listed too, where it has stayed.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shutil
-from collections.abc import Iterator
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import field
 from pathlib import Path
-from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.node import Node
@@ -28,6 +30,7 @@ from picluster.provision.remote.places import (
     REMOVED_VOLUMES_FILE,
     SET_ASIDE,
     VOLUMES_ROOT,
+    Document,
     classify_mounts,
     find_disk_device,
     has_files,
@@ -35,7 +38,6 @@ from picluster.provision.remote.places import (
     mount_temporarily,
     read_json_note,
 )
-from picluster.provision.remote.protocol import ControllerChannel
 from picluster.services.layers.remote import kept_layers, restored_layers
 from picluster.volumes.remote import swap
 from picluster.volumes.remote.closed_volumes import open_volume_data
@@ -49,69 +51,140 @@ OWN_MARKER = "swap"
 MEASURE_S = 120.0
 ROOM_SHARE = 0.9
 KINDS = {"before": "before-update", "update": "failed-update", "rolled": "rolled-back"}
-Piece = dict[str, Any]
 
 
-def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
-    """Handle the request `kept`: list the data that was set aside, delete or stage one piece of it, or swap staged data into
-    a volume.
+@frozen_dataclass
+class KeptPiece:
+    """One piece of data that was set aside."""
 
-    Its `volumes` have `name`, `path`, `is_copied`, and the `folders` that containers see. Its `disks` are serial numbers.
-    """
-    try:
-        with ExitStack() as stack:
-            if request["step"] != "list":
-                stack.enter_context(lock_node(node, request.get("who", "")))
-            roots = {"": node.locate(VOLUMES_ROOT)}
-            missing_disks = []
-            removed_volumes = [
-                volume
-                for volume in read_json_note(node, REMOVED_VOLUMES_FILE).values()
-                if volume["name"] not in request.get("names", ())
-            ]
-            serials = [
-                serial for volume in removed_volumes for name, serial in volume["disks"] if name == request.get("node")
-            ]
-            for serial in {*request.get("disks", ()), *serials}:
-                try:
-                    roots[serial] = stack.enter_context(mount_temporarily(node, find_disk_device(node, serial), "noatime"))
-                except Failure:
-                    missing_disks.append(serial)
-            pieces = dict(_find_kept_data(node, request.get("volumes", ()), roots))
-            open_volumes = [volume["path"] for volume in request.get("volumes", ()) if _is_open(node, volume)]
-            pieces.update(
-                kept_layers.find_layers(node, open_volumes, request.get("layers", {}), request.get("layer_volumes"))
-            )
-            pieces.update(_find_removed_volumes(node, removed_volumes, roots))
-            if request["step"] == "list":
-                channel.send("kept", pieces=[_measure_piece(node, *pair) for pair in pieces.items()], unseen=missing_disks)
-            elif request["step"] == "swap":
-                if notes := swap_in(node, request):
-                    channel.send("swapped", notes=notes)
-            else:
-                matches = [pair for pair in pieces.items() if pair[1]["place"] == request["place"]]
-                if not matches:
-                    raise Failure(f"{request['place']} no longer exists")
-                if request["step"] == "delete":
-                    _delete_piece(node, *matches[0])
-                else:
-                    _stage_piece(node, *matches[0], request)
-    except OSError as error:
-        raise Failure(f"{error.filename}: {error.strerror}") from error
+    id: str
+    node: str
+    volume: str
+    kind: str
+    place: str
+    time_s: float
+    bytes: int | None
+    """The size, or None if it could not be measured in time."""
+    folders: tuple[str, ...]
+    """The folders of the volume that the piece has. An empty name stands for the whole volume."""
+    writer: str
+    is_whole: bool = False
+    """Whether it is a layer that can take the place of its container's present one."""
 
 
-def swap_in(node: Node, request: dict[str, Any]) -> list[str]:
-    """Replace each of the volume's `folders` by the data that is staged for it, and move their present content into
-    `aside`. Raises Failure if a restore is unfinished. `request` names the volume, which has to be open here, and has
-    `folders`, `aside` and `writer`; the last, unless empty, replaces an existing writer mark. The staging folder is
-    deleted afterwards. Returns notes on the layers of its `containers`."""
-    top = _require_open_volume(node, request)
+@frozen_dataclass
+class KeptPieces:
+    pieces: Sequence[KeptPiece]
+    absent_disks: Sequence[str]
+
+
+@frozen_dataclass
+class VolumePlace:
+    name: str
+    path: str
+    is_copied: bool
+    folders: Sequence[str] = ()
+    """The outermost folders that containers mount."""
+
+
+@frozen_dataclass
+class KeptSearch:
+    """Where a node looks: in and beside the volumes that the inventory gives it."""
+
+    node: str
+    volumes: Sequence[VolumePlace] = ()
+    disks: Sequence[str] = ()
+    """Serial numbers."""
+    names: Sequence[str] = ()
+    """The names of all volumes of the inventory, on any node."""
+    layers: Mapping[str, Mapping[str, str | None]] = field(default_factory=dict)
+    layer_volumes: Mapping[str, str] = field(default_factory=dict)
+    """`picluster.services.layers.remote.kept_layers.find_layers` explains these two."""
+
+
+@frozen_dataclass
+class Swap:
+    """Moves these folders of the volume at `path` into the folder `aside`, and puts the staged ones in their place."""
+
+    path: str
+    is_copied: bool
+    folders: Sequence[str]
+    aside: str
+    writer: str = ""
+    """The version mark that the new data gets, if the volume has one."""
+    containers: Sequence[str] = ()
+    """Those whose layers are replaced with the whole volume."""
+
+
+@frozen_dataclass
+class _Piece:
+    path: Path
+    volume: str
+    kind: str
+    place: str
+    folders: Sequence[str] = ("",)
+    is_packed: bool = False
+    """Whether it is the image file or the subvolumes of a whole volume."""
+    has_layout: bool = False
+    """Whether its `folders` have the paths in it that they have in the volume."""
+    layer: kept_layers.KeptLayer | None = None
+
+
+def list_kept_data(node: Node, search: KeptSearch) -> KeptPieces:
+    with _find_pieces(node, search) as (pieces, absent_disks):
+        return KeptPieces([_measure_piece(node, search.node, piece) for piece in pieces], absent_disks)
+
+
+def delete_kept_data(node: Node, who: str, search: KeptSearch, place: str) -> None:
+    with _lock_piece(node, who, search, place) as piece:
+        _delete_piece(node, piece)
+
+
+def stage_kept_data(node: Node, who: str, search: KeptSearch, place: str, volume: VolumePlace) -> None:
+    """Copy the piece at `place` into an open volume, from where it can be swapped in. The piece itself stays. A volume
+    without copies is first checked for room."""
+    with _lock_piece(node, who, search, place) as piece, ExitStack() as stack:
+        if piece.layer:
+            raise Failure(f"{place} is the layer of a container")
+        incoming = _discard_incoming(node, volume)
+        path = piece.path
+        if piece.is_packed:
+            path = stack.enter_context(open_volume_data(node, path.parent, path.stem, path.suffix.lstrip(".") or "btrfs"))
+        if not volume.is_copied:
+            _check_room(node, path, incoming.parent)
+        for number, folder in enumerate(piece.folders):
+            source = locate_in_volume(path, folder if piece.has_layout else "")
+            target = incoming / str(number)
+            incoming.mkdir(exist_ok=True)
+            node.commands.run("cp", "--archive", "--reflink=auto", "-T", str(source), str(target), most_s=swap.LONGEST_S)
+
+
+def stage_kept_layer(
+    node: Node, who: str, search: KeptSearch, place: str, volume: VolumePlace, *, folders: Sequence[str], directory: str
+) -> None:
+    """Stage these `folders` of the volume, with the files that a layer has below this `directory` of its container."""
+    with _lock_piece(node, who, search, place) as piece:
+        if not piece.layer:
+            raise Failure(f"{place} is not the layer of a container")
+        incoming = _discard_incoming(node, volume)
+        kept_layers.stage_files(node, piece.layer, incoming, search.layers[piece.volume], folders, directory)
+
+
+def swap_staged_data(node: Node, who: str, order: Swap) -> list[str]:
+    """Returns sentences about the layers of the containers."""
+    with lock_node(node, who):
+        return swap_in(node, order)
+
+
+def swap_in(node: Node, order: Swap) -> list[str]:
+    """The volume has to be open here. Raises Failure if a restore is unfinished. The staging folder is deleted."""
+    top = _require_open_volume(node, order.path, is_copied=order.is_copied)
     run = node.commands.run
-    targets = [locate_in_volume(top, folder) for folder in request["folders"]]
+    targets = [locate_in_volume(top, folder) for folder in order.folders]
     marker = top / RESTORING
     if marker.exists() and marker.read_text() != OWN_MARKER:
         raise Failure("a restore of its volume is unfinished. Run picluster restore first")
-    aside = locate_in_volume(top, request["aside"])
+    aside = locate_in_volume(top, order.aside)
     protected = [marker, aside, top / INCOMING, *top.glob(f"{REPLACED}*")]
     replaced_keys = restored_layers.read_layer_keys(top)
     swap.place_marker(run, marker, OWN_MARKER)
@@ -126,74 +199,104 @@ def swap_in(node: Node, request: dict[str, Any]) -> list[str]:
             staged.rename(target)
         else:
             swap.replace_content(run, target, staged, protected, keep_in=old)
-    notes = restored_layers.fit_layers(node, top, request.get("containers", ()), replaced_keys)
+    notes = restored_layers.fit_layers(node, top, order.containers, replaced_keys)
     swap.sync_file_system(run, top)
-    if request["writer"] and read_writer_mark(top):
-        os.setxattr(top, WRITER, request["writer"].encode())
+    if order.writer and read_writer_mark(top):
+        os.setxattr(top, WRITER, order.writer.encode())
     shutil.rmtree(top / INCOMING)
     swap.remove_marker(run, marker)
     return notes
 
 
-def _find_kept_data(node: Node, volumes: list[Piece], roots: dict[str, Path]) -> Iterator[tuple[Path, Piece]]:
-    """Yield the path and description of each piece of data that an update, an edit or a copy has set aside. `roots` has the
-    mounted disks by serial number, and the card under an empty one."""
+@contextmanager
+def _lock_piece(node: Node, who: str, search: KeptSearch, place: str) -> Iterator[_Piece]:
+    with lock_node(node, who), _find_pieces(node, search) as (pieces, _):
+        piece = next((piece for piece in pieces if piece.place == place), None)
+        if piece is None:
+            raise Failure(f"{place} no longer exists")
+        yield piece
+
+
+@contextmanager
+def _find_pieces(node: Node, search: KeptSearch) -> Iterator[tuple[list[_Piece], list[str]]]:
+    """Provide all pieces, and the serial numbers of the disks that are absent. The others are mounted during the block."""
+    with ExitStack() as stack:
+        roots = {"": node.locate(VOLUMES_ROOT)}
+        absent_disks = []
+        noted_volumes = read_json_note(node, REMOVED_VOLUMES_FILE).values()
+        removed_volumes = [volume for volume in noted_volumes if volume["name"] not in search.names]
+        serials = [serial for volume in removed_volumes for name, serial in volume["disks"] if name == search.node]
+        for serial in {*search.disks, *serials}:
+            try:
+                roots[serial] = stack.enter_context(mount_temporarily(node, find_disk_device(node, serial), "noatime"))
+            except Failure:
+                absent_disks.append(serial)
+        pieces = (
+            *_find_kept_data(node, search.volumes, roots),
+            *_find_kept_layers(node, search),
+            *_find_removed_volumes(node, removed_volumes, roots),
+        )
+        yield list({piece.path: piece for piece in pieces}.values()), absent_disks
+
+
+def _find_kept_data(node: Node, volumes: Sequence[VolumePlace], roots: dict[str, Path]) -> Iterator[_Piece]:
+    """Yield the data that an update, an edit or a copy has set aside. `roots` has the mounted disks by serial number, and
+    the card under an empty one."""
     for base, pattern in ((VOLUMES_ROOT, "*/kept/*"), (UPDATES, "*/*")):
         for path in node.locate(base).glob(pattern):
             relative_path = path.relative_to(node.locate(base))
             if path.name not in ("rehearsal", "part"):
                 kind = KINDS.get(path.name.partition("-")[0], "not-copied")
-                yield (
-                    path,
-                    {"volume": relative_path.parts[0], "kind": kind, "place": f"{base}/{relative_path}", "folders": [""]},
-                )
+                yield _Piece(path, relative_path.parts[0], kind, f"{base}/{relative_path}")
     for serial, top in roots.items():
         for path in top.glob(f"{SET_ASIDE}/*/*"):
             if path.suffix in (".btrfs", ".drbd") or (serial and not path.suffix):
-                place = (
-                    f"{path.relative_to(top)} on the disk {serial}" if serial else f"{VOLUMES_ROOT}/{path.relative_to(top)}"
-                )
-                yield path, {"volume": path.stem, "kind": "before-edit", "place": place, "folders": [""], "is_packed": True}
+                yield _Piece(path, path.stem, "before-edit", _describe_place(path.relative_to(top), serial), is_packed=True)
     for volume in volumes:
         yield from _find_kept_folders(node, volume)
 
 
-def _find_removed_volumes(node: Node, removed_volumes: list[Piece], roots: dict[str, Path]) -> Iterator[tuple[Path, Piece]]:
-    """Yield the path and description of the data that remains, on the card and on disks, of volumes that have left the
-    inventory. `roots` has the folders to search by the disk's serial number, which is empty for the card."""
+def _find_kept_layers(node: Node, search: KeptSearch) -> Iterator[_Piece]:
+    open_volumes = [volume.path for volume in search.volumes if _is_open(node, volume)]
+    for layer in kept_layers.find_layers(node, open_volumes, search.layers, search.layer_volumes):
+        yield _Piece(layer.path, layer.container, kept_layers.KIND, layer.place, layer.folders, layer=layer)
+
+
+def _find_removed_volumes(node: Node, removed_volumes: list[Document], roots: dict[str, Path]) -> Iterator[_Piece]:
+    """Yield the data that remains, on the card and on disks, of volumes that have left the inventory."""
     for volume in removed_volumes:
         name = volume["name"]
-        piece = {"volume": volume["name"], "kind": "removed", "folders": [""]}
         if not (volume["copy_s"] or volume["mirrored"]) and has_files(node.locate(volume["path"])):
-            yield node.locate(volume["path"]), {**piece, "place": volume["path"]}
+            yield _Piece(node.locate(volume["path"]), name, "removed", volume["path"])
         for serial, top in roots.items():
-            for path in filter(Path.exists, (top / f"{name}.btrfs", top / f"{name}.drbd", *[top / name] * bool(serial))):
-                place = f"{path.name} on the disk {serial}" if serial else f"{VOLUMES_ROOT}/{path.name}"
-                yield path, {**piece, "place": place, "is_packed": True}
+            paths = (top / f"{name}.btrfs", top / f"{name}.drbd", *([top / name] if serial else []))
+            for path in filter(Path.exists, paths):
+                yield _Piece(path, name, "removed", _describe_place(path.relative_to(top), serial), is_packed=True)
 
 
-def _find_kept_folders(node: Node, volume: Piece) -> Iterator[tuple[Path, Piece]]:
-    """Yield the path and description of the `.before-edit` and `.replaced-` folders in or beside a volume. Those within a
-    copied volume are listed only by the node that has it open."""
-    top = node.locate(volume["path"])
+def _describe_place(relative_path: Path, serial: str) -> str:
+    return f"{relative_path} on the disk {serial}" if serial else f"{VOLUMES_ROOT}/{relative_path}"
+
+
+def _find_kept_folders(node: Node, volume: VolumePlace) -> Iterator[_Piece]:
+    """Yield the `.before-edit` and `.replaced-` folders in or beside a volume. Those within a copied volume are listed only
+    by the node that has it open."""
+    top = node.locate(volume.path)
     is_open = _is_open(node, volume)
     candidates = [(path, "in-the-way", [""], False) for path in top.parent.glob(f"{top.name}.before-edit*")]
-    for folder in filter(None, volume["folders"] if is_open else ()):
+    for folder in filter(None, volume.folders if is_open else ()):
         candidates += [(path, "in-the-way", [folder], False) for path in top.glob(f"{folder.lstrip('/')}.before-edit*")]
     for path in top.glob(f"{REPLACED}*") if is_open else ():
-        parts = [folder for folder in volume["folders"] if folder and (path / folder.lstrip("/")).exists()]
+        parts = [folder for folder in volume.folders if folder and (path / folder.lstrip("/")).exists()]
         candidates.append((path, "replaced", [""] if path.name.startswith(f"{REPLACED}all") else parts, True))
     for path, kind, folders, has_layout in candidates:
         if path.is_dir() and path.resolve() == path.parent.resolve() / path.name and _is_within_or_beside(top, path):
-            place = os.path.normpath(f"{volume['path']}/{os.path.relpath(path, top)}")
-            yield (
-                path,
-                {"volume": volume["name"], "kind": kind, "place": place, "folders": folders, "has_layout": has_layout},
-            )
+            place = os.path.normpath(f"{volume.path}/{os.path.relpath(path, top)}")
+            yield _Piece(path, volume.name, kind, place, folders, has_layout=has_layout)
 
 
-def _is_open(node: Node, volume: Piece) -> bool:
-    return not volume["is_copied"] or bool(classify_mounts(node).get(volume["path"]))
+def _is_open(node: Node, volume: VolumePlace) -> bool:
+    return not volume.is_copied or bool(classify_mounts(node).get(volume.path))
 
 
 def _is_within_or_beside(top: Path, path: Path) -> bool:
@@ -202,59 +305,53 @@ def _is_within_or_beside(top: Path, path: Path) -> bool:
     return path.parent == top.parent or path.resolve() == top.resolve() / path.relative_to(top)
 
 
-def _measure_piece(node: Node, path: Path, piece: Piece) -> Piece:
-    """Return the description of a piece of kept data with its size, time and version mark added. A subvolume may share most
-    of that size with the present data."""
-    output = node.commands.ask("du", "-sk", str(path), most_s=MEASURE_S)
-    status = (path.parent if piece["kind"] == "before-edit" else path).stat()
-    size = int(output.split()[0]) * 1024 if output else None
-    return {**piece, "bytes": size, "time_s": max(status.st_ctime, status.st_mtime), "writer": read_writer_mark(path)}
+def _measure_piece(node: Node, node_name: str, piece: _Piece) -> KeptPiece:
+    """A subvolume may share most of its size with the present data."""
+    output = node.commands.ask("du", "-sk", str(piece.path), most_s=MEASURE_S)
+    status = (piece.path.parent if piece.kind == "before-edit" else piece.path).stat()
+    digest = hashlib.sha256(f"{node_name} {piece.place}".encode(errors="replace")).hexdigest()
+    return KeptPiece(
+        id=piece.layer.id if piece.layer and piece.layer.id else digest[:8],
+        node=node_name,
+        volume=piece.volume,
+        kind=piece.kind,
+        place=piece.place,
+        time_s=max(status.st_ctime, status.st_mtime),
+        bytes=int(output.split()[0]) * 1024 if output else None,
+        folders=tuple(piece.folders),
+        writer=read_writer_mark(piece.path),
+        is_whole=piece.layer is not None and piece.layer.is_whole,
+    )
 
 
-def _delete_piece(node: Node, path: Path, piece: Piece) -> None:
+def _delete_piece(node: Node, piece: _Piece) -> None:
     """Delete a piece of kept data, be it a file, a subvolume or a folder. Raises Failure if a running update may need
     it."""
-    if piece["kind"] in (*KINDS.values(), kept_layers.KIND) and any(node.state_path("updates").glob("*/open.json")):
+    path = piece.path
+    if piece.kind in (*KINDS.values(), kept_layers.KIND) and any(node.state_path("updates").glob("*/open.json")):
         raise Failure("an update is in progress and may need this data. Run picluster up first")
-    if piece["kind"] == kept_layers.KIND:
+    if piece.kind == kept_layers.KIND:
         kept_layers.forget_notice(node, path)
     if path.is_file():
         path.unlink()
         if path.suffix == ".btrfs":
             path.with_suffix(".spool").unlink(missing_ok=True)
-    elif piece.get("is_packed") or piece["place"].startswith(VOLUMES_ROOT):
+    elif piece.is_packed or piece.place.startswith(VOLUMES_ROOT):
         subvolumes = [
             str(child) for pattern in ("kept/*", "*") for child in path.glob(pattern) if child.lstat().st_ino == 256
         ]
-        node.commands.run("btrfs", "subvolume", "delete", *(subvolumes if piece.get("is_packed") else ()), str(path))
+        node.commands.run("btrfs", "subvolume", "delete", *(subvolumes if piece.is_packed else ()), str(path))
         for scope in ("filesystem", "subvolume"):  # btrfs frees the space in the background, after its next commit
             node.commands.run("btrfs", scope, "sync", str(path.parent))
     else:
         node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(path), most_s=swap.LONGEST_S)
 
 
-def _stage_piece(node: Node, path: Path, piece: Piece, request: dict[str, Any]) -> None:
-    """Copy a piece of kept data into the volume's `.incoming` folder, from which it can be swapped in. `path` is where the
-    piece lies. `request` names the volume, and says in `is_copied` whether it has copies.
-
-    Whatever was staged before is deleted; the piece itself stays. The volume has to be open on this node, and one without
-    copies is first checked for room.
-    """
-    incoming = locate_in_volume(_require_open_volume(node, request), INCOMING)
+def _discard_incoming(node: Node, volume: VolumePlace) -> Path:
+    """Delete whatever was staged in the open volume before, and return the path of its staging folder."""
+    incoming = locate_in_volume(_require_open_volume(node, volume.path, is_copied=volume.is_copied), INCOMING)
     shutil.rmtree(incoming, ignore_errors=True)
-    if piece["kind"] == kept_layers.KIND:
-        kept_layers.stage_files(node, piece, incoming.parent, incoming, request)
-        return
-    with ExitStack() as stack:
-        if piece.get("is_packed"):
-            path = stack.enter_context(open_volume_data(node, path.parent, path.stem, path.suffix.lstrip(".") or "btrfs"))
-        if not request["is_copied"]:
-            _check_room(node, path, incoming.parent)
-        for number, folder in enumerate(piece["folders"]):
-            source = locate_in_volume(path, folder if piece.get("has_layout") else "")
-            target = incoming / str(number)
-            incoming.mkdir(exist_ok=True)
-            node.commands.run("cp", "--archive", "--reflink=auto", "-T", str(source), str(target), most_s=swap.LONGEST_S)
+    return incoming
 
 
 def _check_room(node: Node, source: Path, folder: Path) -> None:
@@ -266,9 +363,9 @@ def _check_room(node: Node, source: Path, folder: Path) -> None:
         raise Failure(f"a copy would fill the disk: it needs {amounts}. See what uses the space: picluster doctor")
 
 
-def _require_open_volume(node: Node, request: dict[str, Any]) -> Path:
-    """Return the path of the request's volume. Raises Failure if a copied volume is not mounted, since data would then be
+def _require_open_volume(node: Node, path: str, *, is_copied: bool) -> Path:
+    """Raises Failure if a copied volume is not mounted, since data would then be
     written to the card below it."""
-    if request["is_copied"] and not classify_mounts(node).get(os.path.realpath(request["path"])):
-        raise Failure(f"the volume at {request['path']} is not mounted")
-    return node.locate(request["path"])
+    if is_copied and not classify_mounts(node).get(os.path.realpath(path)):
+        raise Failure(f"the volume at {path} is not mounted")
+    return node.locate(path)

@@ -8,7 +8,7 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.steps.apt import InstallPackages, remove_packages, repair_dpkg
 from picluster.provision.remote.steps.dpkg import list_packages_to_reinstall
 from picluster.provision.remote.steps.units import ChangeUnit, reload_units, restore_unit
-from picluster.volumes.remote.holdings import collect_holdings
+from picluster.volumes.remote.holdings import report_holdings
 
 UNIT = {"name": "app.service", "active": "inactive", "enabled": "disabled", "there": True}
 FAILING = "raise SystemExit('its own words')"
@@ -43,4 +43,4 @@ def test_a_node_whose_dpkg_fails_can_still_be_examined(node):
 def test_a_folder_is_measured_although_a_file_vanishes_meanwhile(node):
     node.put("/srv/data/file", "text")
     node.play("du", "import sys\nprint('du: cannot access: No such file', file=sys.stderr)\nprint('2048\\t/x')\nsys.exit(1)")
-    assert collect_holdings(node.node(), ["/srv/data"])["filled"] == {"/srv/data": 2048 * 1024}
+    assert report_holdings(node.node(), ["/srv/data"]).found.filled == {"/srv/data": 2048 * 1024}
