@@ -76,7 +76,6 @@ class RepositoryRepair:
         return [version for version in self._job.list_all_versions() if version.damaged]
 
     def delete_versions(self, versions: Sequence[Version]) -> None:
-        """Remove these versions from the repository."""
         if versions:
             self._restic.run("forget", *(version.id for version in versions))
 

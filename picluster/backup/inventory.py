@@ -131,7 +131,6 @@ def _parse_netloc(url: str) -> str | None:
 
 
 def add_backup_settings(root: Table, inventory: Inventory) -> Inventory:
-    """Return the inventory with the settings of its section `[backup]` filled in."""
     nodes = [node.name for node in inventory.nodes]
     return replace(inventory, backup=read_backup(root.find_section("backup"), nodes, inventory.services))
 

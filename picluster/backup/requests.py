@@ -87,7 +87,6 @@ class ListBackups(BackupRequest[BackupListing]):
     avoids_password: bool = False
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the command line that lists the backups on a node, as JSON."""
         return _add_node_options("backup", *self.services, "--list", also=self.also)
 
     def only_reads(self) -> bool:
@@ -95,7 +94,6 @@ class ListBackups(BackupRequest[BackupListing]):
         return self.avoids_password
 
     def read(self, reply: Reply) -> BackupListing:
-        """Parse a node's reply into its listing of backups."""
         return read_backup_listing(reply.require_result())
 
 
@@ -105,12 +103,10 @@ class BackUp(BackupRequest[BackupReport]):
     new_repository: bool = False
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the command line that backs up the services on a node."""
         options = ["--new-repository"] if self.new_repository else []
         return _add_node_options("backup", *self.services, *options, also=self.also)
 
     def read(self, reply: Reply) -> BackupReport:
-        """Parse a node's reply into the results of its backups."""
         answer = reply.require_result()
         return BackupReport(answer["results"], answer["not_backed_up"], tuple(answer["damage"]))
 
@@ -120,11 +116,9 @@ class TakeRepairStep(BackupRequest[RepairReport]):
     also: bool = False
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the command line that takes this step of a repair on a node."""
         return _add_node_options("backup", "--repair", f"--step={self.step}", also=self.also)
 
     def read(self, reply: Reply) -> RepairReport:
-        """Parse a node's reply into its report of the step."""
         return reply.read(RepairReport)
 
 
@@ -136,14 +130,12 @@ class VersionRequest(BackupRequest[RestoreReport]):
     also: bool = False
 
     def read(self, reply: Reply) -> RestoreReport:
-        """Parse a node's reply into its report of the restore or rehearsal."""
         answer = reply.require_result()
         return RestoreReport(bool(answer["well"]), str(answer["told"]), bool(answer.get("was_awaited")), answer)
 
 
 class RehearseRestore(VersionRequest):
     def arguments(self) -> tuple[str, ...]:
-        """Return the command line that rehearses the restore of this version on a node."""
         return _add_node_options("rehearse", self.service, "--id", self.version.id, also=self.also)
 
 
@@ -162,7 +154,6 @@ class RestoreVersion(VersionRequest):
     """That of the controller's command, if it has stopped the service already (`picluster.core.stop_owners`)."""
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the command line that restores or extracts this version on a node, without asking."""
         options = ["--id", self.version.id, *(f"--into={path}={volume}" for path, volume in self.into)]
         if self.source:
             options.append(f"--from={self.source}")

@@ -267,7 +267,6 @@ class Restorer:
                 raise DoesNotFitError(f"{problem}. {advise_on_room(volumes[0])}; or extract it elsewhere: {extract_command}")
 
     def _group_by_file_system(self, destinations: Mapping[str, str]) -> list[list[str]]:
-        """Group the paths of a version by the file system of their destinations."""
         groups: dict[str, list[str]] = {}
         for path, destination in destinations.items():
             groups.setdefault(self._data.identify_file_system(destination), []).append(path)

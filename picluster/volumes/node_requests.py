@@ -33,7 +33,6 @@ class RelayVolumesCommand(SoftwareRequest[Reply]):
     as_json: bool = False
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments of the `picluster volumes` command that the node runs."""
         arguments = ("volumes", self.action, self.volume) if self.action else ("volumes",)
         return (*arguments, "--json") if self.as_json else arguments
 

@@ -22,9 +22,13 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.chosen_places import PlaceOptions, open_chosen_repositories, request_listings
 from picluster.backup.commands.chosen_services import filter_backed_up_names, resolve_backup_services
-from picluster.backup.commands.chosen_version import list_service_versions
+from picluster.backup.commands.chosen_version import (
+    PlaceOptions,
+    list_service_versions,
+    open_chosen_repositories,
+    request_listings,
+)
 from picluster.backup.places import LAYER_REHEARSAL_DIRECTORY, REHEARSAL_DIRECTORY, list_backed_up_services
 from picluster.backup.record_correction import list_and_correct_records
 from picluster.backup.requests import BackUp, BackupListing, BackupReport, read_backup_listing

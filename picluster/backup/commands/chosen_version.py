@@ -1,4 +1,4 @@
-"""Chooses the backup version that `restore` and `rehearse` use, and the node on which they work."""
+"""Chooses the repository that a command uses, and the version and the node for `restore` and `rehearse`."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from picluster.backup.commands.chosen_places import PlaceOptions, request_listings
-from picluster.backup.requests import BackupListing
+from picluster.backup.commands.chosen_services import resolve_backup_services
+from picluster.backup.requests import BackupListing, ListBackups
 from picluster.backup.versions import Version, find_version, order_versions
-from picluster.core.console.options import Completion, JsonOption, option, word
+from picluster.core.console.options import Completion, JsonOption, Options, flag, option, word
 from picluster.core.console.time_arguments import TIME_EXAMPLES, parse_past_time
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
@@ -20,6 +20,43 @@ from picluster.core.texts.amounts import format_duration
 from picluster.errors import BackupError
 from picluster.inventory.apps import find_service_with_data
 from picluster.inventory.commands.inventory_option import InventoryOption
+
+if TYPE_CHECKING:  # the controller needs none of it
+    from picluster.backup.commands.on_node import NodeBackups
+    from picluster.backup.commands.over_ssh import DataNodes, Listings
+
+
+class PlaceOptions(Options):
+    """The options that choose the repository, and whether the command works on this node alone."""
+
+    also: bool = flag("--also", help="use only the second repository (backup.also in the inventory)")
+    here: bool = flag("--here", help="run on this node only, without SSH; requires root")
+
+
+def open_chosen_repositories(*, also: bool) -> list[NodeBackups]:
+    """Return this node's backup tools for each repository of the inventory, or with `also` for the second one only."""
+    from picluster.backup.commands.on_node import open_node_backups  # noqa: PLC0415  the controller needs none of it
+
+    node = open_node_backups(also=also)
+    return [node, open_node_backups(also=True)] if node.backup.also and not also else [node]
+
+
+def request_listings(cluster: DataNodes, names: Sequence[str], *, also: bool) -> tuple[Listings, dict[str, str]]:
+    """Ask the nodes to list the backups of these services. Return the listings by node, and the errors of the other nodes.
+
+    Raises BackupError if no node answers, or if one of the names is neither in the inventory nor in the repository. With
+    `also`, the second repository is listed instead of the first.
+    """
+    answers, failures = cluster.ask(ListBackups(names, also, avoids_password=cluster.only_looks), cluster.nodes)
+    if not answers:
+        backup = cluster.inventory.backup
+        reasons = "; ".join(f"{node}: {failure}" for node, failure in failures.items())
+        hint = f". For the versions at {backup.also}, add --also" if backup and backup.also and not also else ""
+        raise BackupError(reasons + hint)
+    former_names = {name for answer in answers.values() for name in answer.former}
+    resolve_backup_services(cluster.inventory, [name for name in names if name not in former_names])
+    return answers, failures
+
 
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import DataNodes, Listings

@@ -68,7 +68,6 @@ class NodeBackups:
 
     @property
     def name(self) -> str:
-        """The name of this node."""
         return self.place.node.name
 
     def list_local_services(self, names: Sequence[str] = ()) -> list[Service]:

@@ -9,8 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.chosen_places import open_chosen_repositories
-from picluster.backup.commands.chosen_version import describe_version
+from picluster.backup.commands.chosen_version import describe_version, open_chosen_repositories
 from picluster.backup.requests import RepairReport, TakeRepairStep
 from picluster.backup.versions import Version
 from picluster.core.console.dialogue import confirm, show_lines, show_message, show_progress

@@ -69,6 +69,5 @@ def _read_regular_files(stream: IO[bytes]) -> Iterator[tuple[tarfile.TarInfo, It
 
 
 def _read_blocks(content: IO[bytes]) -> Iterator[bytes]:
-    """Yield a file's content in blocks of 4 KiB."""
     while piece := content.read(256 * BLOCK):
         yield from (piece[start : start + BLOCK] for start in range(0, len(piece), BLOCK))

@@ -8,8 +8,7 @@ from typing import Protocol
 from picluster.controller.edits.findings import join_unique_names
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation
-from picluster.controller.edits.lost_majority import is_new_cluster
-from picluster.controller.edits.new_volumes import is_known_as_unused
+from picluster.controller.edits.lost_majority import is_known_as_unused, is_new_cluster
 from picluster.errors import BackupError, ProvisionError, WrongPasswordError
 
 

@@ -26,8 +26,8 @@ from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCop
 from picluster.controller.edits.remote.carry import DataCopy, copy_volume_data, hold_units, release_units, switch_volumes
 from picluster.controller.edits.remote.notes import record_applied_settings, record_removed_volumes, record_renames
 from picluster.controller.edits.verdict import EditVerdict, is_edited, judge_edit, list_paths_to_measure
+from picluster.controller.edits.volume_migrations import list_installed_users
 from picluster.controller.edits.volume_room import explain_unmeasured_folders
-from picluster.controller.edits.volume_users import list_installed_users
 from picluster.controller.protection_costs import describe_edit_costs, find_backup_move
 from picluster.core.app_marks import AppPlace
 from picluster.core.model.inventory import Inventory, Node

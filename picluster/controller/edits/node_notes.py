@@ -2,7 +2,7 @@
 
 which folders have had data          `picluster.controller.edits.folder_needs`
 which services await a recovery      `picluster.controller.recovery.procedure`
-which volumes have never had data    `picluster.controller.edits.new_volumes`
+which volumes have never had data    `picluster.controller.edits.lost_majority`
 which images are earlier ones        `picluster.volumes.remote.earlier_images`
 which updates were undone            `picluster.controller.cluster.installed_inventory`
 """
@@ -15,8 +15,7 @@ from contextlib import suppress
 from picluster.controller.cluster.installed_inventory import collect_undone_sections
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation, Holdings, collect_used_volumes
-from picluster.controller.edits.lost_majority import list_lost_volumes
-from picluster.controller.edits.new_volumes import describe_waiting_apps, list_volumes_to_note
+from picluster.controller.edits.lost_majority import describe_waiting_apps, list_lost_volumes, list_volumes_to_note
 from picluster.controller.edits.remote.notes import record_needs, record_new_volumes, record_undone_sections
 from picluster.controller.edits.renames import match_edited_services
 from picluster.controller.edits.verdict import is_edited

@@ -120,7 +120,6 @@ def _is_renamed_form(situation: EditSituation, old: Service, new: Service) -> bo
 
 
 def _strip_app_name(service: Service) -> str:
-    """Return the service's name without the name of its app in front."""
     return service.name.removeprefix(service.app)
 
 

@@ -69,7 +69,7 @@ def lock_node(node: Node, who: str, *, needs_folders: bool = True) -> Iterator[N
 
 
 def _unprotect_folders(node: Node) -> None:
-    """Clear the immutable flag of the volumes' folders in /srv (`picluster.volumes.system.immutable_folders`). This works
+    """Clear the immutable flag of the volumes' folders in /srv (`picluster.volumes.system.write_guard`). This works
     without the replicator, which may be broken. Raises Failure."""
     parent = node.locate("/srv")
     for note in node.locate(IMMUTABLE).glob("*"):

@@ -43,7 +43,6 @@ class OpenVolume(VolumeCommand[None]):
     service: str
 
     def command(self) -> str:
-        """Return the shell command that has the replicator mount the volume."""
         return f"{VOLUME_CLIENT} open {shlex.join([self.volume.name, self.service])}"
 
 
@@ -53,7 +52,6 @@ class CloseVolume(VolumeCommand[None]):
     service: str
 
     def command(self) -> str:
-        """Return the shell command that has the replicator close the volume."""
         return f"{VOLUME_CLIENT} close {shlex.join([self.volume.name, self.service])}"
 
 
@@ -61,7 +59,6 @@ class DiscardIncoming(VolumeCommand[None]):
     """Delete the data that was staged in the volume."""
 
     def command(self) -> str:
-        """Return the shell command that deletes the volume's staging folder."""
         if self.volume.is_copied:
             return format_volume_script(self.volume.path, f"rm -rf {INCOMING}")
         return shlex.join(["rm", "-rf", f"{self.volume.path}/{INCOMING}"])
@@ -71,7 +68,6 @@ class MakeRoom(VolumeCommand[int]):
     """Discard what an earlier attempt has staged. The answer is the free space in bytes."""
 
     def command(self) -> str:
-        """Return the shell script that deletes the staging folder and prints the volume's free bytes."""
         return format_volume_script(self.volume.path, f"rm -rf {INCOMING}", "df --output=avail --block-size=1 . | tail -n 1")
 
     def read(self, reply: Reply) -> int:

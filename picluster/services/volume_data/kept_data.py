@@ -77,7 +77,6 @@ class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
     node: str
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments of the picluster command that lists the backups on the node."""
         return ("backup", "--list", "--here", "--json")
 
     def only_reads(self) -> bool:
@@ -85,7 +84,6 @@ class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
         return True
 
     def read(self, reply: Reply) -> list[KeptPiece]:
-        """Return a piece of kept data for each listed backup that was made before a restore."""
         reply.check()
         return [
             KeptPiece(

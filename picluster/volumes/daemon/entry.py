@@ -31,17 +31,14 @@ from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
 from picluster.runtime.system.service_leases import is_unbroken, lease_end_ns, may_pause
 from picluster.volumes import requests
-from picluster.volumes.daemon.agent_reports import AgentReports
+from picluster.volumes.daemon.agent_reports import AgentReports, Handovers
 from picluster.volumes.daemon.daemon import POLL_INTERVAL_S, Replicator
 from picluster.volumes.daemon.endpoints import PORT_OFFSET, Endpoint, Endpoints
-from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.last_changes import SILENCE_S
-from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.scheduler import Scheduler
-from picluster.volumes.daemon.scrub import CheckableCopy, CheckDependencies, DamageChecks
-from picluster.volumes.daemon.stalls import TICK_S, StallDetector
-from picluster.volumes.daemon.storage_watch import StorageWatch
+from picluster.volumes.daemon.scrub import CheckableCopy, CheckDependencies, DamageChecks, MirrorComparison
+from picluster.volumes.daemon.storage_watch import TICK_S, StallDetector, StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.remote.copies import list_applied
 from picluster.volumes.rules import messages

@@ -293,7 +293,7 @@ class LocalNode:
     epoch: Callable[[], int] = lambda: 1
     """Returns the epoch of the inventory that names these voters."""
     failed_since_ns: Callable[[str], int | None] = lambda _volume: None
-    """When the storage of a volume last worked, if it has failed (`picluster.volumes.daemon.stalls`)."""
+    """When the storage of a volume last worked, if it has failed (`picluster.volumes.daemon.storage_watch`)."""
     report_last_seconds: Callable[[str, str], None] = lambda _volume, _place: None
     """Works like `report_kept`, where no more was set aside than `keep` allows to lose."""
     kill: Callable[[str], None] = lambda _service: None

@@ -26,9 +26,8 @@ from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
-from picluster.volumes.daemon.pause_notes import PauseNotes
 from picluster.volumes.daemon.snapshot_sender import Sender, read_confirmed_times
-from picluster.volumes.daemon.volume_lease import LeaseState
+from picluster.volumes.daemon.volume_lease import LeaseState, PauseNotes
 from picluster.volumes.migrations import choose_identity
 from picluster.volumes.rules.damage import UnknownTurnError
 from picluster.volumes.rules.kept_names import DAMAGED, WITHIN_KEEP
@@ -45,8 +44,14 @@ from picluster.volumes.rules.messages import (
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.send_streams import unpack_pieces
 from picluster.volumes.rules.snapshots import list_obsolete_snapshots, sort_snapshot_names, turn_of
-from picluster.volumes.rules.space_failures import SpaceFailures
-from picluster.volumes.rules.space_ranks import LEAST_OTHER_HOLDERS, Concession, Rank, decide_concession, rank_copy
+from picluster.volumes.rules.space_ranks import (
+    LEAST_OTHER_HOLDERS,
+    Concession,
+    Rank,
+    SpaceFailures,
+    decide_concession,
+    rank_copy,
+)
 
 ROOM_FOR_TWO_PERCENT = 30
 STARTING_S = 20

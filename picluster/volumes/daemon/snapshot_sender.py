@@ -88,7 +88,6 @@ class Sender:
 
     @property
     def has_ended(self) -> bool:
-        """Whether this sender has stopped for good."""
         return self._turn.has_ended
 
     def list_complete_peers(self) -> tuple[str, ...]:

@@ -86,5 +86,4 @@ def _needs_confirmation(node: str, disk: DiskFact, erasable: frozenset[NodeDisk]
 
 
 def _find_disks(facts: Facts, serial: str) -> list[DiskFact]:
-    """Return the node's disks with this serial number."""
     return [disk for disk in facts.disks if disk.serial == serial]

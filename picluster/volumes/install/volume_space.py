@@ -17,7 +17,6 @@ MOST_SPARE_BYTES = 500 * MEGABYTE
 
 
 def list_volumes_on_card(inventory: Inventory, node: str) -> tuple[Volume, ...]:
-    """Return the volumes that reserve space on this node's card."""
     used_volumes = dict.fromkeys(volume for service in inventory.services for volume in service.volumes)
     return tuple(volume for volume in used_volumes if volume.is_copied and node in volume.nodes and not volume.disk_on(node))
 

@@ -126,7 +126,6 @@ def _detach_image_file(node: Node, file: Path, name: str) -> None:
 
 
 def _list_loop_devices(node: Node, file: Path) -> list[str]:
-    """Return the loop devices that are attached to this file."""
     return [line.partition(":")[0] for line in node.commands.run("losetup", "--associated", str(file))]
 
 

@@ -104,7 +104,7 @@ class NodeData:
     containers: tuple[str, ...] = ()
     """The services whose containers run."""
     new_volumes: tuple[str, ...] = ()
-    """The volumes that were added while another node was off, sorted (`picluster.controller.edits.new_volumes`)."""
+    """The volumes that were added while another node was off, sorted (`picluster.controller.edits.lost_majority`)."""
     unmeasured: tuple[str, ...] = ()
     """The directories whose size is unknown, so that all data on their file system counts."""
     unreadable: tuple[str, ...] = ()

@@ -28,7 +28,6 @@ def is_before(name: str, other: str) -> bool:
 
 
 def next_snapshot_name(names: Iterable[str], turn: int) -> str:
-    """Return the name for the next snapshot of this turn, given the existing names."""
     numbers = [_parse_name(name)[1] for name in names if _parse_name(name)[0] == turn]
     return f"{turn}-{max(numbers, default=0) + 1}"
 

@@ -119,7 +119,6 @@ def _select_dynamic_ids(ids: IdsByName) -> IdsByName:
 
 
 def _walk_paths(directory: Path) -> Iterator[str]:
-    """Yield the path of a directory, and of everything below it."""
     yield str(directory)
     for parent, directories, files in os.walk(directory):
         yield from (os.path.join(parent, name) for name in (*directories, *files))  # noqa: PTH118  there may be many

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.controller.edits.new_volumes import describe_waiting_apps
+from picluster.controller.edits.lost_majority import describe_waiting_apps
 from picluster.controller.edits.node_notes import NodeNotes
 from picluster.volumes.remote import holdings
 from tests.controller.edits.house import NAMES, App, House, Pi

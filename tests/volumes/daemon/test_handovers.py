@@ -8,8 +8,8 @@ import pytest
 
 from picluster.core.model.executor_messages import DataSent, SendData
 from picluster.errors import VolumeError
+from picluster.volumes.daemon.agent_reports import Handovers
 from picluster.volumes.daemon.entry import dispatch_handover_requests
-from picluster.volumes.daemon.handovers import Handovers
 from tests.patience import PATIENCE_S
 
 REQUEST = SendData("web", 7, "pi2", ("photos", "notes"))

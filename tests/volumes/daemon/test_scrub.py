@@ -8,8 +8,7 @@ import pytest
 from picluster.core.measures import DAY_S, NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError
-from picluster.volumes.daemon.mirror_comparison import MirrorComparison
-from picluster.volumes.daemon.scrub import CheckDependencies, DamageChecks
+from picluster.volumes.daemon.scrub import CheckDependencies, DamageChecks, MirrorComparison
 from picluster.volumes.rules import messages
 from picluster.volumes.rules.damage import BLOCK_BYTES, CheckRecord
 from picluster.volumes.rules.mirror import Mirror

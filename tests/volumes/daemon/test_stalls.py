@@ -2,7 +2,7 @@
 
 import threading
 
-from picluster.volumes.daemon.stalls import HANGING_TICKS, StallDetector
+from picluster.volumes.daemon.storage_watch import HANGING_TICKS, StallDetector
 
 
 class Storage:

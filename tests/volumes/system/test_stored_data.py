@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.volumes.daemon.stalls import HANGING_TICKS, StallDetector
+from picluster.volumes.daemon.storage_watch import HANGING_TICKS, StallDetector
 from picluster.volumes.rules.damage import CheckRecord
 from picluster.volumes.system.damage_scan import CheckFile, StoredFiles
 from picluster.volumes.system.start_lists import StartListFiles

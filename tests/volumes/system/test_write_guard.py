@@ -17,8 +17,7 @@ from picluster.provision.remote.places import VOLUMES_ROOT
 from picluster.volumes.remote import delete_volume
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.system.btrfs import VolumeFiles
-from picluster.volumes.system.immutable_folders import NOTES
-from picluster.volumes.system.write_guard import WriteGuard, find_guarded_name
+from picluster.volumes.system.write_guard import NOTES, WriteGuard, find_guarded_name
 from tests.loops import MISSING
 from tests.volumes.system.pi import Pi
 

@@ -6,6 +6,7 @@ That data may exist nowhere else, so it is not deleted. Instead the file is larg
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.measures import MEGABYTE
@@ -15,9 +16,25 @@ from picluster.volumes.remote.copies import list_applied
 from picluster.volumes.rules.kept_names import BEFORE_UPDATE
 from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing
-from picluster.volumes.space.system.file_sizes import measure_files
 from picluster.volumes.space.system.image import Image, open_image
-from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
+from picluster.volumes.system.reserved_files import OWN_SIZE, STAT_BLOCK, read_own_size
+
+
+def measure_files(folder: Path) -> int:
+    """Return the bytes that the files below a folder occupy, like `du`. Files that are deleted meanwhile do not count.
+    Raises OSError."""
+    total_bytes = 0
+    folders = [str(folder)]
+    while folders:
+        with suppress(FileNotFoundError, NotADirectoryError), os.scandir(folders.pop()) as entries:
+            for entry in entries:
+                with suppress(FileNotFoundError):
+                    status = entry.stat(follow_symlinks=False)
+                    total_bytes += status.st_blocks * STAT_BLOCK // max(1, status.st_nlink)
+                    if entry.is_dir(follow_symlinks=False):
+                        folders.append(entry.path)
+    return total_bytes
+
 
 FITTING_SHARE = 0.9
 

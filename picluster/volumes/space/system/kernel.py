@@ -137,7 +137,6 @@ def search_tree(descriptor: int, kind: int, *, tree: int = 0, number: int = 0, s
 
 
 def find_path(subvolume: int, inode: int) -> str:
-    """Return a path of the inode within the subvolume."""
     answer = call_ioctl(subvolume, INO_LOOKUP, struct.pack("=QQ", 0, inode))
     return os.fsdecode(answer[16:].partition(b"\0")[0]).rstrip("/")
 

@@ -25,7 +25,7 @@ from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing
 from picluster.volumes.space.sizing import Usage
 from picluster.volumes.space.system import extra_space
-from picluster.volumes.space.system.file_sizes import measure_files
+from picluster.volumes.space.system.extra_space import measure_files
 from picluster.volumes.space.system.image import compute_withheld_bytes, measure_room, measure_usage, open_image
 from picluster.volumes.system.btrfs_kernel import sync_file_system
 from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size

@@ -56,7 +56,6 @@ def copy_subvolumes(source: Path, target: Path) -> None:
 
 
 def list_names(directory: Path) -> set[str]:
-    """Return the names of a directory's entries."""
     return set(os.listdir(directory))  # noqa: PTH208  paths cost several times as much
 
 
