@@ -49,7 +49,7 @@ COMMAND = ("python3", "-IS", "-c", BOOT)
 """`-I`: nothing is imported from the working directory, which is a user's home. `-S`: installed packages are not needed, and
 searching for them takes a third of Python's start."""
 
-FIRST_MODULES = (
+FIRST_MODULES: tuple[str, ...] = (
     "picluster.provision.software.standalone_loader",
     f"{__name__}.program",
 )

@@ -95,7 +95,7 @@ class Cluster:
                 self.records[node.name] = request.arguments["settings"]
                 return Outcome(node.name, 0)
             is_holdings = getattr(request, "function", None) is report_holdings
-            value = self._holdings(node.name) if is_holdings else self.nodes[node.name].answer(request.question)
+            value = self._holdings(node.name) if is_holdings else self.nodes[node.name].answer(request.arguments["question"])
             return Outcome(node.name, 0, value)
 
         return {node.name: answer(node) for node in nodes}

@@ -108,7 +108,9 @@ class Cluster:
                 self.records[name] = request.arguments["settings"]
                 return Outcome(name, 0)
             is_holdings = getattr(request, "function", None) is report_holdings
-            return Outcome(name, 0, self._holdings(name) if is_holdings else self.nodes[name].answer(request.question))
+            return Outcome(
+                name, 0, self._holdings(name) if is_holdings else self.nodes[name].answer(request.arguments["question"])
+            )
 
         return {node.name: answer(node.name) for node in nodes}
 
