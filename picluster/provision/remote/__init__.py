@@ -63,7 +63,7 @@ class RequestEncoder:
     """Writes the requests of one session. Each gets the `sources` of those of its `modules` that the node lacks."""
 
     def __init__(self) -> None:
-        self._sent = FIRST_MODULES
+        self._sent: tuple[str, ...] = FIRST_MODULES
 
     def encode(self, request: Mapping[str, Any]) -> bytes:
         lacking = tuple(name for name in request.get("modules", ()) if name not in self._sent)
