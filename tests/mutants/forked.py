@@ -6,7 +6,9 @@ import importlib
 import os
 import resource
 import signal
+import subprocess
 import sys
+import tempfile
 import threading
 import time
 from contextlib import suppress
@@ -64,10 +66,12 @@ def run(files, deadline_s, limits=None, traces=None):
     `traces` is the folder in which the probes in child programs leave their files.
     """
     reader, writer = Pipe(duplex=False)
+    # A mutant may leave a mount behind. In a shared folder, that would fail all later runs.
+    folder = tempfile.mkdtemp(prefix="", dir="..")
     sys.stdout.flush()
     if not (child := os.fork()):
         try:
-            _be_pytest(files, _Plugin(writer, limits, traces))
+            _be_pytest(files, folder, _Plugin(writer, limits, traces))
         finally:
             os._exit(0)
     ended = ctypes.CDLL(None).syscall(PIDFD_OPEN, child, 0)
@@ -82,6 +86,7 @@ def run(files, deadline_s, limits=None, traces=None):
         os.close(ended)
         reader.close()
         writer.close()
+        subprocess.run(["rm", "-rf", "--one-file-system", folder], stderr=subprocess.DEVNULL, check=False)
 
 
 def _listen(reader, ended, deadline_s, limits):
@@ -103,7 +108,7 @@ def _listen(reader, ended, deadline_s, limits):
     return result
 
 
-def _be_pytest(files, plugin):
+def _be_pytest(files, folder, plugin):
     os.setsid()
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES, MEMORY_BYTES))
@@ -112,7 +117,7 @@ def _be_pytest(files, plugin):
     for descriptor in range(3):
         os.dup2(nowhere, descriptor)
     plugin.begin(COLLECTION)
-    plugin.end(pytest.main([*OPTIONS, "--basetemp=../tmp", *files], plugins=[plugin]))
+    plugin.end(pytest.main([*OPTIONS, f"--basetemp={folder}", *files], plugins=[plugin]))
 
 
 class _Plugin:

@@ -83,6 +83,15 @@ def test_a_test_of_the_text_notices_nothing(tmp_path):
 
 
 @pytest.mark.slow
+def test_no_run_meets_the_files_of_an_earlier_one(tmp_path):
+    tests = "import rules\ndef test(tmp_path): rules.f(1); print(tmp_path, file=open('../folders', 'a'), flush=True)"
+    measured(tmp_path, "def f(a): return a", tests)
+    with_probes, with_mutant = (tmp_path / "folders").read_text().splitlines()
+    assert with_probes != with_mutant
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["copy", "folders"]
+
+
+@pytest.mark.slow
 def test_a_test_that_does_not_get_on_notices_nothing(tmp_path):
     tests = "import rules, signal\ndef test(): rules.awaited(1) or signal.pause()"
     _, lines = measured(tmp_path, "def awaited(a): return a", tests, wall_s=0.1)
