@@ -12,6 +12,7 @@ from picluster.services.commands.leftover_data import describe_card_usage, find_
 from picluster.services.volume_data.kept_data import read_volume_traces
 from picluster.volumes.remote.delete_volume import delete_volume_data
 from picluster.volumes.remote.holdings import RECORDS, REMOVED_VOLUMES_FILE, VOLUMES_ROOT, report_holdings
+from picluster.volumes.system.kept_data import UPDATE_COPIES
 from tests.apps.compose.folder import HOME
 
 STAYS = """
@@ -63,3 +64,15 @@ def test_a_plain_folder_is_deleted_only_if_picluster_chose_it_and_nothing_else_u
     assert list(node.locate("/srv").iterdir()) == []
     assert not find_deletable_folder(Volume("photos", "/mnt/photos", ("pi1",)), inventory)
     assert not find_deletable_folder(left, load(HOME + STAYS + 'path = "/srv/news/inner"', "home.toml"))
+
+
+def test_its_spool_notes_and_saved_copies_go_with_a_volume(tmp_path):
+    node = Node(str(tmp_path))
+    notes = [f"{VOLUMES_ROOT}/{{}}.{kind}" for kind in ("spool", "first", "accepted")]
+    places = [*notes, f"{UPDATE_COPIES}/{{}}/before-1/file"]
+    files = {name: {node.locate(place.format(name)) for place in places} for name in ("news", "news-2")}
+    for file in files["news"] | files["news-2"]:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch()
+    delete_volume_data(node, "news")
+    assert {file for file in tmp_path.rglob("*") if file.is_file()} == files["news-2"]
