@@ -15,4 +15,5 @@ validation:
   anchors: warn
 not_in_nav: |
   /provisioning.md
+  /project/
   /repository/

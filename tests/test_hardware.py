@@ -12,6 +12,7 @@ from picluster.inventory import load
 
 ROOT = Path(__file__).parents[1]
 PAGE = (ROOT / "hardware.md").read_text(encoding="utf-8")
+SOURCES = (ROOT / "docs/reference/parts.md").read_text(encoding="utf-8")
 HEAD = "| power | count | busy, each | busy | at most, each | at most |"
 VOLTS = 5.1
 LISTS = {
@@ -64,7 +65,7 @@ def test_a_list_has_the_pis_of_its_inventory(title: str) -> None:
 
 def test_what_a_pi_draws_is_what_its_makers_say() -> None:
     """By the table of sources, in amperes."""
-    found = re.search(r"Pi 4: supply ([\d.]+) A, [\d.]+ A as a bare board, ([\d.]+) A under stress", PAGE)
+    found = re.search(r"Pi 4: supply ([\d.]+) A, [\d.]+ A as a bare board, ([\d.]+) A under stress", SOURCES)
     assert found is not None
     for title in ("Three Pis on a desk", "Two Pis and an old laptop"):
         row = budget(title)[0]

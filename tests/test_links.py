@@ -5,10 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from picluster import __version__
 from picluster.cli.docs import find_manual_pages
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted((*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")))
+CONTRIBUTOR_PAGES = set((ROOT / "docs/project").glob("*.md"))
+OWNER_PAGES = set((ROOT / "docs").glob("*/*.md")) - CONTRIBUTOR_PAGES
 
 
 def headings(page):
@@ -29,14 +32,26 @@ def test_links_lead_somewhere(page):
 
 
 def test_every_page_has_a_name_of_its_own():
-    assert sorted(find_manual_pages()) == sorted(
-        ["hardware", "changelog", *(page.stem for page in (ROOT / "docs").glob("*/*.md"))]
-    )
+    assert sorted(find_manual_pages()) == sorted(["hardware", "changelog", *(page.stem for page in OWNER_PAGES)])
 
 
 def test_the_table_of_contents_lists_every_page():
     listed = re.findall(r"\]\(([a-z]+/[a-z-]+\.md)\)", (ROOT / "docs/README.md").read_text(encoding="utf-8"))
-    assert {ROOT / "docs" / name for name in listed} == set((ROOT / "docs").glob("*/*.md"))
+    assert {ROOT / "docs" / name for name in listed} - CONTRIBUTOR_PAGES == OWNER_PAGES
+
+
+def test_the_guide_for_contributors_lists_their_pages():
+    listed = re.findall(r"\]\((docs/project/[a-z-]+\.md)\)", (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8"))
+    assert {ROOT / name for name in listed} == CONTRIBUTOR_PAGES
+
+
+def test_only_the_changelog_and_the_upgrade_guide_name_old_releases():
+    """Two pages for maintainers are exempt, since they describe the code and the checks for those releases."""
+    releases = re.findall(r"(?m)^## (\d+\.\d+\.\d+)", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"))
+    old = "|".join(re.escape(release) for release in releases if release != __version__)
+    naming = {page for page in PAGES if re.search(rf"(?<![\d.])({old})(?!\.?\d)", page.read_text(encoding="utf-8"))}
+    exempt = {ROOT / "docs/project/architecture.md", ROOT / "docs/project/releasing.md"}
+    assert naming - exempt == {ROOT / "CHANGELOG.md", ROOT / "docs/guides/upgrade.md"}
 
 
 def test_messages_name_headings_that_are_there():

@@ -47,5 +47,7 @@ def test_every_folder_with_data_is_said_to_stay_unless_reset_deletes_it():
 def test_every_recipe_has_its_memory_listed_and_reserves_no_size(file):
     text = "\n".join(value for value in tomllib.loads(file.read_text(encoding="utf-8")).values() if isinstance(value, str))
     assert not re.search(r"(?m)^size(_mb)? = ", text)
-    [row] = [line for line in page("start/install.md").splitlines() if line.startswith("| ") and f"`{file.stem}`" in line]
+    [row] = [
+        line for line in page("reference/platforms.md").splitlines() if line.startswith("| ") and f"`{file.stem}`" in line
+    ]
     assert row.split(" | ")[1].removesuffix(" |")

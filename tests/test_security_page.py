@@ -1,4 +1,4 @@
-"""The page on security names the daemons, ports and secrets that the code has."""
+"""The pages on security name the daemons, ports and secrets that the code has."""
 
 import re
 from pathlib import Path
@@ -22,20 +22,21 @@ from tests.machines.reach.test_who_gets_in import read_table
 from tests.provision.example_nodes import INVENTORY
 
 ROOT = Path(__file__).parents[1]
-PAGE = (ROOT / "docs/concepts/security.md").read_text(encoding="utf-8")
+NAMES = ("concepts/security.md", "reference/privileges.md", "reference/secrets.md")
+PAGES = "".join((ROOT / "docs" / name).read_text(encoding="utf-8") for name in NAMES)
 SOURCE = "".join(file.read_text(encoding="utf-8") for file in ROOT.glob("picluster/**/*.py") if "lab" not in file.parts[-4:])
 RECIPES = "".join(file.read_text(encoding="utf-8") for file in ROOT.glob("inventory/services/*.toml"))
 
 
 def part(heading):
-    return PAGE.partition(f"## {heading}\n")[2].partition("\n## ")[0]
+    return PAGES.partition(f"## {heading}\n")[2].partition("\n## ")[0]
 
 
 def test_every_unit_is_listed_with_its_user():
     units = {file.name: file.read_text(encoding="utf-8") for file in ROOT.glob("picluster/*/systemd/*.service")}
     units[section.UNIT] = section.UNIT_TEXT
     users = {name: (re.findall(r"(?m)^User=(.*)", text) or ["root"])[0] for name, text in units.items()}
-    assert dict(re.findall(r"\| `(\S+\.service)` \| [`*]+([\w-]+)", part("What runs as root"))) == users
+    assert dict(re.findall(r"\| `(\S+\.service)` \| [`*]+([\w-]+)", part("Programs and their users"))) == users
 
 
 def test_every_port_is_listed():
@@ -66,9 +67,9 @@ def secrets_of_the_code():
 
 @pytest.mark.parametrize("name", secrets_of_the_code())
 def test_every_secret_is_listed_and_can_be_replaced(name):
-    for heading in ("Secrets", "If secrets are stolen"):
+    for heading in ("The secrets folder", "If secrets are stolen"):
         assert re.search(f"`{re.escape(name)}/?`", part(heading)), heading
 
 
 def test_files_that_are_not_secret_are_listed_too():
-    assert all(f"`{name}" in part("Secrets") for name in (SERVED, Secrets(Path()).known_hosts_path))
+    assert all(f"`{name}" in part("The secrets folder") for name in (SERVED, Secrets(Path()).known_hosts_path))

@@ -15,7 +15,7 @@ from picluster.core.console.parser import parse_options
 from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 
-PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
+PAGE = re.compile(r"docs/(?!project/)(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
 IGNORED_OPTIONS = {
     **{f"services {name}": ("--host=", "--key-file=", "--wait=", "--json") for name in ("start", "stop", "restart")},
     "vpn": ("--to=", "-y --yes"),

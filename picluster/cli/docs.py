@@ -25,11 +25,12 @@ SECTIONS = {
     "help": "When something is wrong",
     "concepts": "How it works",
     "reference": "Reference",
-    "project": "The project",
 }
 """The folders of docs/ and their headings, in reading order."""
-TOP_LEVEL_PAGES = {"start": "hardware.md", "project": "CHANGELOG.md"}
+TOP_LEVEL_PAGES = {"start": "hardware.md", "reference": "CHANGELOG.md"}
 """The pages outside docs/, by the folder under whose heading they are listed."""
+CONTRIBUTOR_PAGES = ("architecture", "benchmarks", "lab", "protocol", "releasing", "tested", "wire")
+"""The pages in docs/project/. The manual links to them, but they are not installed."""
 
 
 class DocsOptions(Options):
@@ -50,6 +51,9 @@ def run(options: DocsOptions) -> int:
         print(format_contents())
         return 0
     name = Path(options.page.partition("#")[0]).name.removesuffix(".md").lower()
+    if name in CONTRIBUTOR_PAGES:
+        print(f"This page is for contributors, and is not installed. Read docs/project/{name}.md in the repository.")
+        return 0
     if name not in page_paths:
         raise PiclusterError(f"there is no page {options.page}. {suggest_option(name, list(page_paths))}")
     show(page_paths[name].read_text(encoding="utf-8"))

@@ -33,5 +33,5 @@ two is cut while both reach the gateway, both hold the address. A witness avoids
 
 Reading order: `voter`, `ballot`, `claims`, `candidacy`, `lease`, `leaving`, `member`; `ranking`, `succession`,
 `renewal_schedule`, `handover`, `handover_triggers`, `previous_holder`, `effects` and `event_text` as needed.
-`docs/concepts/failover.md` has more detail.
+`docs/project/protocol.md` has more detail.
 """

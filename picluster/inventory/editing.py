@@ -4,7 +4,7 @@
 discarded, and the error tells the user what to write by hand.
 
 Voters are added and removed one at a time, and each step increases the epoch by one: then the majorities before and after it
-share a voter (docs/concepts/failover.md). So from three voters to five there are two steps, with four voters in between.
+share a voter (docs/project/protocol.md). So from three voters to five there are two steps, with four voters in between.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The part `network` of the wanted state: kernel settings for floating addresses, Wi-Fi settings for discovery, and
 copies of netplan's files.
 
-NetworkManager needs no settings for the address itself (docs/concepts/failover.md). A guest is not changed.
+NetworkManager needs no settings for the address itself (docs/reference/failover-rules.md). A guest is not changed.
 """
 
 from __future__ import annotations

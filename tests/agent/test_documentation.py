@@ -1,4 +1,4 @@
-"""docs/help/events.md tells of every kind of event, and of every cause of a move."""
+"""docs/reference/event-kinds.md tells of every kind of event, and of every cause of a move."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from picluster.core.model.events import EventKind
 from picluster.core.model.messages import Cause
 
-PAGE = (Path(__file__).parents[2] / "docs/help/events.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/reference/event-kinds.md").read_text(encoding="utf-8")
 
 
 def first_column(heading: str) -> list[str]:

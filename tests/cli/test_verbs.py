@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import select
 import shutil
 import stat
@@ -146,9 +147,15 @@ def test_a_page_that_a_message_names_can_be_read_wherever_picluster_is_installed
         for word in ("power", "docs/power.md", "docs/guides/power.md", "power.md#shelly"):
             assert main(["docs", word]) == 0
             assert capsys.readouterr().out.startswith("# ")
+        for word in ("architecture", "benchmarks", "docs/project/lab.md", "releasing", "tested", "docs/reference/wire.md"):
+            assert Path(word).stem not in names
+            assert main(["docs", word]) == 0
+            [path] = re.findall(r"docs/project/\S+", capsys.readouterr().out)
+            assert (Path(__file__).parents[2] / path).is_file()
         assert main(["docs", "pwer"]) == 2
         assert 'Perhaps you mean "power"' in capsys.readouterr().err
     assert replace_page_paths("see docs/guides/power.md, Plugs") == "see `picluster docs power`, Plugs"
+    assert replace_page_paths("see docs/project/lab.md") == "see docs/project/lab.md"
 
 
 # ── wrong input ─────────────────────────────────────────────────────────────────────────────────────────────────────

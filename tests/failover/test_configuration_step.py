@@ -1,4 +1,4 @@
-"""Any two majorities share a voter: safety rule 3 of docs/concepts/failover.md. Each letter is a voter, `+` the gateway."""
+"""Any two majorities share a voter: safety rule 3 of docs/project/protocol.md. Each letter is a voter, `+` the gateway."""
 
 import pytest
 

@@ -11,7 +11,7 @@ from tests.ordinary_days.judge import LIMITS, judge
 from tests.ordinary_days.outcome import Outcome, Seen
 from tests.ordinary_days.plan import parse_event, seeded_events
 
-MANUAL = Path(__file__).parents[2] / "docs/concepts/data-safety.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/data-rules.md"
 MOVED = {"starts": 1, "broken": 1, "lost": 9, "lost_age_s": 8}
 BOTH = ["starts: 1, under Docker 0", "lost writes: 9, under Docker 0"]
 

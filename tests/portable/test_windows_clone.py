@@ -7,6 +7,7 @@ import zipfile
 
 import pytest
 
+from picluster.cli.docs import SECTIONS
 from tests.portable.windows_clone import ROOT, clone
 
 RESERVED = re.compile(r'[<>:"\\|?*]|[. ](/|$)|(^|/)(con|prn|aux|nul|com\d|lpt\d)(\.|/|$)')
@@ -19,7 +20,14 @@ def test_its_wheel_has_the_manual_and_the_recipes(tmp_path):
     assert made.returncode == 0, made.stderr
     [wheel] = tmp_path.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
-        for pattern in ("docs/*/*.md", "hardware.md", "CHANGELOG.md", "images/*", "service_recipes/*.toml"):
+        assert [name for name in archive.namelist() if "docs/project" in name] == []
+        for pattern in (
+            *(f"docs/{name}/*.md" for name in SECTIONS),
+            "hardware.md",
+            "CHANGELOG.md",
+            "images/*",
+            "service_recipes/*.toml",
+        ):
             files = list((ROOT / "picluster").glob(pattern))
             assert files
             for file in files:

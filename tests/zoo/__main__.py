@@ -8,7 +8,6 @@ import sys
 import tempfile
 from pathlib import Path
 
-from picluster import __version__
 from tests.zoo.apps import APPS
 from tests.zoo.story import RESULTS
 
@@ -19,7 +18,7 @@ def with_downtimes(page, results):
     """Replace the rows of the apps whose takeover was measured. Other apps keep theirs."""
     for name, steps in results.items():
         if times := re.findall(r"[\d.]+ s", steps.get("power_cut", "")):
-            row = f"| {name} | {' | '.join(times)} | `zoo` | {__version__} |"
+            row = f"| {name} | {' | '.join(times)} | `zoo` |"
             page, count = re.subn(rf"(?m)^\| {name} \|.*`zoo`.*$", row, page)
             if not count:
                 print(f"add this row to {PAGE}: {row}")

@@ -14,7 +14,7 @@ Its configuration file names this machine's node and its inventory (see docs/ref
 The agent logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
 
 With --check it starts nothing and changes nothing. It prints which protections this machine's kernel supports,
-and how to enable missing ones; exit code 0 if all are supported, 1 if not. See docs/concepts/failover.md.
+and how to enable missing ones; exit code 0 if all are supported, 1 if not. See docs/reference/failover-rules.md.
 
 With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
 whenever the agent exits (docs/reference/provisioning.md). Clean-up is refused while an agent is running.

@@ -117,7 +117,7 @@ class AgentEnd:
             self._gate.open(groups, until_ns)
         except (KernelError, OSError):
             if self._gate is None or not self._gate.has_worked:
-                self._make_gate = None  # docs/concepts/data-safety.md describes what is not covered then
+                self._make_gate = None  # docs/reference/data-rules.md describes what is not covered then
 
     def answers(self) -> list[Answer]:
         """Return the answers that wait at the socket, without blocking. Invalid datagrams are skipped."""

@@ -8,7 +8,7 @@ Software of another version first checks whether it can read the inventory: an a
 would not start after the next boot.
 
 A node that missed more than one step is restarted with the newest file, so that it holds nothing when it joins
-(docs/concepts/failover.md). A node without picluster is skipped; `up` sets it up.
+(docs/project/protocol.md). A node without picluster is skipped; `up` sets it up.
 """
 
 from __future__ import annotations

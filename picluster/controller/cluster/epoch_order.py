@@ -1,7 +1,7 @@
 """The order in which nodes get a new epoch, so that no address is lost.
 
 A voter with the newer epoch refuses to renew the lease of a holder with the older one; the reverse works
-(docs/concepts/failover.md). So holders get the epoch before the other voters, and keep their addresses even if the step is
+(docs/project/protocol.md). So holders get the epoch before the other voters, and keep their addresses even if the step is
 interrupted. New voters get it before the holders: a holder needs a majority of the new voters at once, and these only
 answer once they know that they vote.
 """

@@ -1,7 +1,7 @@
 """Adds, removes and replaces nodes and voters of a running cluster, one confirmed step after the other.
 
 A change of the voters is a step from one epoch to the next, and the next step is taken only when this one is final
-(docs/concepts/failover.md): a majority of the voters of both epochs runs with the newer one, and one longest lease has
+(docs/project/protocol.md): a majority of the voters of both epochs runs with the newer one, and one longest lease has
 passed since. Everything else, such as a node that does not vote, changes within an epoch and needs no majority.
 
 The inventory's file is written first, and then pushed to all agents. So an interrupted run leaves a file that some agents

@@ -1,4 +1,4 @@
-"""The datagram format: sealed, versioned, at most 1,200 bytes. docs/reference/wire.md specifies it.
+"""The datagram format: sealed, versioned, at most 1,200 bytes. docs/project/wire.md specifies it.
 
 It has two layers. `seal` checks that the sender of a datagram has the cluster's key; `body` turns fields into bytes and
 back, and only receives data that has passed `seal`. `Codec` combines both, and `WireFault` names the reasons to drop a

@@ -1,6 +1,6 @@
 """What is inside a sealed datagram: the fields of an `Envelope`, byte by byte.
 
-docs/reference/wire.md has the table. The fixed fields of a part come first, so that one precompiled struct reads them all.
+docs/project/wire.md has the table. The fixed fields of a part come first, so that one precompiled struct reads them all.
 """
 
 from __future__ import annotations

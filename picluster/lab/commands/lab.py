@@ -5,7 +5,7 @@
     picluster lab down       stop the lab
 
 The subcommands cut, plug, freeze, thaw and reboot print the outage seen by a client sending 1,000 requests a second.
-See docs/project/lab.md.
+See docs/project/lab.md in the repository.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
     picluster availability --svg home.svg   also save a picture
 
 Availability is the percentage of recorded time that an address had a holder. The records are read from the
-nodes over SSH. For how long they are kept, see docs/help/events.md.
+nodes over SSH. For how long they are kept, see docs/reference/retention.md.
 
 Exit code 0: all nodes were read; 1: only some; 2: none.
 """

@@ -6,7 +6,7 @@
     picluster doctor --report          show and save a bug report file, without secrets
     sudo picluster doctor              on a Pi without an inventory, check only that Pi, even without a network
 
-This command changes nothing. For all checks, see docs/help/doctor.md.
+This command changes nothing. For all checks, see docs/reference/checks.md.
 
 Exit code 0: no problems; 1: warnings; 2: faults.
 """

@@ -6,7 +6,7 @@
     picluster events --all              include other nodes' reports of the same event
     picluster events --json             print one JSON object per line
 
-Events are read from the nodes over SSH. For the event types, see docs/help/events.md.
+Events are read from the nodes over SSH. For the event types, see docs/reference/event-kinds.md.
 
 Exit code 0: all nodes were read; 1: only some; 2: none.
 """

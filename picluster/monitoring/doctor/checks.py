@@ -1,4 +1,4 @@
-"""All checks in one table, in the order of the report. docs/help/doctor.md lists them too; a test compares the two."""
+"""All checks in one table, in the order of the report. docs/reference/checks.md lists them too; a test compares them."""
 
 from __future__ import annotations
 

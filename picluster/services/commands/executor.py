@@ -3,7 +3,7 @@
     picluster executor      run the daemon in this terminal, on a node
 
 systemd normally starts it. The executor stops each service before its address's lease expires, even if the agent or
-systemd fails. It stops on SIGTERM or SIGINT. See docs/concepts/data-safety.md.
+systemd fails. It stops on SIGTERM or SIGINT. See docs/reference/data-rules.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The boundaries of "A link that loses packets" in docs/concepts/failover.md."""
+"""The boundaries of "A link that loses packets" in docs/reference/failover-rules.md."""
 
 import pytest
 

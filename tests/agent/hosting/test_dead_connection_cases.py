@@ -1,4 +1,4 @@
-"""Who learns of connections, and which clients a new holder tickles: "TCP clients" of docs/concepts/failover.md."""
+"""Who learns of connections, and which clients a new holder tickles: "TCP clients" of docs/reference/failover-rules.md."""
 
 from ipaddress import ip_address
 from types import SimpleNamespace

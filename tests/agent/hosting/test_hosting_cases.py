@@ -1,4 +1,5 @@
-"""Tables for "When a service counts as running" and "What clients notice" of docs/guides/services.md, and for handovers."""
+"""Tables for "When a service counts as running" and "What clients notice" of docs/reference/service-rules.md, and for
+handovers."""
 
 from dataclasses import replace
 from types import SimpleNamespace

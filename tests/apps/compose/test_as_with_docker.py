@@ -122,7 +122,10 @@ def test_a_volume_on_a_file_server_brings_the_program_that_mounts_it(tmp_path):
 
 def test_the_manual_and_the_comparison_with_docker_have_the_same_differences():
     manual = " ".join(
-        (Path(__file__).parents[3] / "docs/guides/compose.md").read_text(encoding="utf-8").replace("`", "").split()
+        (Path(__file__).parents[3] / "docs/reference/compose-support.md")
+        .read_text(encoding="utf-8")
+        .replace("`", "")
+        .split()
     )
     assert [one.name for one in Difference if f"- {one.description}.".lower() not in manual.lower()] == []
     assert {why for _, why in expected.OTHERWISE.values()} | {*expected.UNREACHED.values()} | expected.UNSEEN == {

@@ -267,7 +267,8 @@ def test_containers_name_a_version():
 
 
 def test_the_manual_has_every_recipe_and_its_example_works(home):
-    page = (Path(picluster.__file__).parent.parent / "docs/guides/recipes.md").read_text()
+    docs = Path(picluster.__file__).parent.parent / "docs"
+    page = (docs / "guides/recipes.md").read_text() + (docs / "reference/recipe-format.md").read_text()
     rows = "".join(line for line in page.splitlines() if line.startswith("| "))
     named = set(re.findall(r'`[{"]?([\w -]+)', rows))
     assert {*load_bundled_recipes(), *KINDS, *FACTS} <= named

@@ -1,4 +1,4 @@
-"""The two tables of docs/guides/edits.md, case by case. `test_verdict.py` carries such edits out."""
+"""The two tables of docs/reference/edit-rules.md, case by case. `test_verdict.py` carries such edits out."""
 
 import re
 from dataclasses import replace
@@ -263,7 +263,9 @@ def test_new_cards_need_no_recovery_unless_a_replica_could_pass_over_a_backup(ed
 
 
 def test_each_code_has_a_case_and_a_line_in_the_manual():
-    page = (Path(__file__).parents[3] / "docs/guides/edits.md").read_text(encoding="utf-8").partition("## Refusals")[2]
+    page = (
+        (Path(__file__).parents[3] / "docs/reference/edit-rules.md").read_text(encoding="utf-8").partition("## Refusals")[2]
+    )
     assert (
         {code for code, rows in REFUSED.items() if rows} == set(RefusalCode) == set(re.findall(r"(?m)^\| `(.+?)` \|", page))
     )

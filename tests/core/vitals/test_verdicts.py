@@ -145,7 +145,7 @@ def test_the_bad_ones_come_first() -> None:
 
 def rows():
     """Of the page's table: what is not good, by reading."""
-    page = (Path(picluster.__file__).parent.parent / "docs/help/doctor.md").read_text(encoding="utf-8")
+    page = (Path(picluster.__file__).parent.parent / "docs/reference/checks.md").read_text(encoding="utf-8")
     table = page.partition("| reading |")[2].partition("\n\n")[0]
     cells = [line.split("|") for line in table.splitlines()[2:]]
     return {row[1].strip(): row[3] for row in cells}

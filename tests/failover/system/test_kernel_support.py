@@ -73,7 +73,7 @@ def test_the_default_outlives_a_lost_renewal_on_every_kernel_and_sprint_not_on_t
 
 
 def test_the_page_about_the_kernels_lease_has_the_figures_of_the_code() -> None:
-    page = (Path(__file__).parents[3] / "docs/concepts/failover.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[3] / "docs/reference/failover-rules.md").read_text(encoding="utf-8")
     for tick_ms in (1, 4, 10):
         cells = " | ".join(f"{gate_holds_ms(PRESETS[name], tick_ms * MS):,} ms" for name in ("wired", "sprint", "wifi"))
         assert f"| {tick_ms} ms ({1_000 // tick_ms}) | {cells} |" in page

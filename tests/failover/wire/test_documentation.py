@@ -12,7 +12,7 @@ from picluster.failover.wire import Codec, Keyring, WireFault
 from picluster.failover.wire import codec as codec_module
 from picluster.failover.wire.fields import CAUSE_CODES, REASON_CODES, ROLE_CODES
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/wire.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs/project/wire.md").read_text(encoding="utf-8")
 
 
 def test_the_example_says_what_the_page_says() -> None:

@@ -1,4 +1,4 @@
-"""docs/help/doctor.md has every check, under its group, and no other."""
+"""docs/reference/checks.md has every check, under its group, and no other."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from picluster.monitoring.doctor.checks import all_checks
 
-PAGE = Path(__file__).parents[3] / "docs/help/doctor.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/checks.md"
 
 
 def test_the_page_has_every_check_in_its_order() -> None:

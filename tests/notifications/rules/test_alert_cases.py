@@ -1,4 +1,4 @@
-"""Which state is a fault, and after how long: the table "Messages" of docs/guides/notifications.md."""
+"""Which state is a fault, and after how long: the table "Messages" of docs/reference/alerts.md."""
 
 import math
 from dataclasses import replace

@@ -1,5 +1,5 @@
 """When alerts become messages: "One cause, one message" and "Flapping is summed up" of
-docs/guides/notifications.md."""
+docs/reference/alerts.md."""
 
 import math
 from dataclasses import replace

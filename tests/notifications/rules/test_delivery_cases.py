@@ -1,4 +1,4 @@
-"""Who sends what, and when again: "How messages get through" of docs/guides/notifications.md."""
+"""Who sends what, and when again: "How messages get through" of docs/reference/alerts.md."""
 
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,4 +1,4 @@
-"""The boundaries of a measured outage, and of its verdict by the formula in docs/concepts/failover.md."""
+"""The boundaries of a measured outage, and of its verdict by the formula in docs/reference/failover-rules.md."""
 
 import pytest
 

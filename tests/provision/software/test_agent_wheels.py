@@ -21,6 +21,7 @@ import packaging
 import pytest
 
 import picluster
+from picluster.cli.docs import SECTIONS
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts
 from picluster.provision.software import wheel_archive
@@ -129,7 +130,14 @@ def test_picluster_becomes_the_same_wheel_each_time() -> None:
 def test_the_wheel_has_what_the_project_says_that_a_package_has() -> None:
     # Cards are written, and pages read, at the controller: no node needs them.
     assert PROJECT["tool"]["setuptools"]["package-data"] == {
-        "picluster": [*DATA, "images/*", "service_recipes/*", "docs/*/*.md", "hardware.md", "CHANGELOG.md"]
+        "picluster": [
+            *DATA,
+            "images/*",
+            "service_recipes/*",
+            *(f"docs/{name}/*.md" for name in SECTIONS),
+            "hardware.md",
+            "CHANGELOG.md",
+        ]
     }
     program = PROJECT["project"]["scripts"]["picluster"]
     assert PROGRAMS.decode() == f"[console_scripts]\npicluster = {program}\n"

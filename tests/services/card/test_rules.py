@@ -67,7 +67,7 @@ def test_the_manual_has_a_limit_for_each_folder_that_picluster_keeps_on_a_card()
     files = [file for pattern in ("*.py", "*.service") for file in package.rglob(pattern)]
     on_nodes = (file for file in files if not file.is_relative_to(package / "lab"))
     used = {name for file in on_nodes for name in folder.findall(file.read_text(encoding="utf-8"))}
-    assert used == set(folder.findall((package.parent / "docs/help/card-problems.md").read_text(encoding="utf-8")))
+    assert used == set(folder.findall((package.parent / "docs/reference/card-space.md").read_text(encoding="utf-8")))
 
 
 def test_a_large_folder_of_settings_is_not_brought_to_the_cards(tmp_path):

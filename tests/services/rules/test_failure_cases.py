@@ -1,4 +1,4 @@
-"""When a service has failed, is tried again, or is killed: docs/guides/services.md."""
+"""When a service has failed, is tried again, or is killed: docs/reference/service-rules.md."""
 
 from dataclasses import replace
 

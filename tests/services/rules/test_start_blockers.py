@@ -1,4 +1,4 @@
-"""A start that picluster refuses or delays is no failure, and its cause is shown (docs/guides/services.md)."""
+"""A start that picluster refuses or delays is no failure, and its cause is shown (docs/reference/service-rules.md)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Which node requests a certificate, and when: "Renewal" of docs/guides/certificates.md,
+"""Which node requests a certificate, and when: "Renewal" of docs/reference/certificate-rules.md,
 without sockets or lego."""
 
 import errno

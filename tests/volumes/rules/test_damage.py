@@ -1,4 +1,4 @@
-"""When a copy is checked, and what becomes of a damaged one: "Damaged data" in docs/concepts/data-safety.md."""
+"""When a copy is checked, and what becomes of a damaged one: "Damaged data" in docs/reference/data-rules.md."""
 
 from picluster.volumes.rules.damage import CheckRecord, CopyHealth, count_data_blocks, should_drop_copy, should_give_way
 from tests.support.tables import cases

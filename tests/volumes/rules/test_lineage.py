@@ -1,4 +1,4 @@
-"""Whether a service may use a copy: the cases of "Which replica is the newest" in docs/concepts/data-safety.md."""
+"""Whether a service may use a copy: the cases of "Which replica is the newest" in docs/reference/data-rules.md."""
 
 from dataclasses import replace
 
