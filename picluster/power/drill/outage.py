@@ -116,7 +116,7 @@ def _explain_long_outage(move: MoveView | None, longest_ms: float) -> str:
         )
     return (
         f"{move.holder} did not take over until {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
-        "picluster events shows what else happened, and picluster docs events explains it"
+        "picluster events shows what else happened, and picluster docs event-kinds explains it"
     )
 
 

@@ -80,7 +80,7 @@ def check_fallback_dns(evidence: Evidence) -> Iterator[Finding]:
         node for node, servers in servers_by_node.items() if servers and {*servers} <= {*dns_addresses, *LOCAL_SERVERS}
     ]
     for node in dependent_nodes:
-        fix = "Give it a second DNS server, such as 9.9.9.9 (picluster docs doctor)"
+        fix = "Give it a second DNS server, such as 9.9.9.9 (picluster docs checks)"
         yield warning(
             f"it only queries {' and '.join(servers_by_node[node])}, which the cluster itself serves", fix, about=node
         )
