@@ -73,7 +73,6 @@ def test_every_module_of_the_command_line_is_a_verb() -> None:
     assert modules - {verb.replace("-", "_") for verb in VERBS} == {
         "command_line",
         "first_screen",
-        "help_text",
         "inspection",
         "main",
         "verbs",
