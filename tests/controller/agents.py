@@ -228,7 +228,7 @@ class _Shell(Exchanging):
 
     def talk(self, request: Mapping[str, object], blobs: Sequence[Blob] = ()) -> Iterator[Answer]:  # noqa: ARG002 (a shell's)
         self._reach()
-        if request["do"] == "call" and name_called(request) == "collect_facts":
+        if name_called(request) == "collect_facts":
             yield from answer_with(self._machine.facts(self._agents.holder()))
             return
         if request.get("function", "").endswith(":list_kept_data"):

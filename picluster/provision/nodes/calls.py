@@ -17,15 +17,14 @@ from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.privileges import EXIT_NO_PERMISSION, INSPECT, INSPECT_EXIT_OFFSET, Rights
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.requests import (
+    NO_RESULT,
     Call,
     CommandRequest,
     NodeRequest,
     RelayedRequest,
-    RemoteRequest,
     Reply,
     SoftwareRequest,
     UploadRequest,
-    last_answer,
 )
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.remote.marks import STOP_HAS_ENDED
@@ -52,8 +51,6 @@ def send(
         answer = _ask_software(shell, request, on_line, on_progress)
     elif isinstance(request, Call):
         answer = _call_function(shell, request, on_line, on_progress)
-    elif isinstance(request, RemoteRequest):
-        answer = _ask_remote_program(shell, request, on_progress)
     else:
         assert isinstance(request, CommandRequest)
         answer = _run_command(shell, request, on_line)
@@ -122,36 +119,10 @@ def _call_function(shell: Shell, request: Call[Value], on_line: Report, on_progr
             case "begin" | "done" | "failed" if request.on_step:
                 request.on_step(answer)
             case "result":
-                results.append(answer)
-    return request.read(last_answer(results).get("value"))
-
-
-def _ask_remote_program(shell: Shell, request: RemoteRequest[Value], on_progress: Report) -> Value:
-    """Send a request to the program that the controller uploads, and return the parsed answer. If the request has a form
-    that needs no sudo password, that is tried first."""
-    question = request.inspection()
-    if (
-        question
-        and (reply := _ask_without_password(shell, question, _discard_text))
-        and (inspection_answer := question.read(reply)) is not None
-    ):
-        return inspection_answer
-    answers = _receive_answers(shell, request, on_progress)
-    parsed_answer = request.read(answers)
-    for _unread in answers:  # the work goes on until the last answer, which may be a failure
-        pass
-    return parsed_answer
-
-
-def _receive_answers(shell: Shell, request: RemoteRequest[Any], on_progress: Report) -> Iterator[Answer]:
-    """Send a request to the uploaded program, and yield its answers. Messages about waiting go to `on_progress` instead.
-    Raises ProvisionError if the node refuses."""
-    for answer in shell.talk({"do": request.do, **request.message()}, ()):
-        _raise_if_refused(answer)
-        if answer.get("kind") == "wait":
-            on_progress(str(answer.get("text", "")))
-        else:
-            yield answer
+                results.append(answer.get("value"))
+    if not results:
+        raise ProvisionError(NO_RESULT)
+    return request.read(results[-1])
 
 
 def _run_command(shell: Shell, request: CommandRequest[Value], on_line: Report) -> Value:

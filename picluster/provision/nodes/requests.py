@@ -21,7 +21,7 @@ import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import fields, replace
+from dataclasses import replace
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, cast, dataclass_transform, get_type_hints
 
 from picluster.core.frozen import freeze_class, frozen_dataclass
@@ -131,7 +131,6 @@ class Call(NodeRequest[Value]):
 
     def message(self) -> dict[str, object]:
         return {
-            "do": "call",
             "function": f"{self.function.__module__}:{self.function.__name__}",
             "arguments": to_plain(self.arguments),
             "modules": [self.function.__module__, *self.modules],
@@ -153,28 +152,6 @@ def call(
     """The function's parameters and result need types that `from_plain` can read."""
     _node, *bound = inspect.signature(function).bind(None, *arguments, **named).arguments.items()
     return Call(function, dict(bound))
-
-
-class RemoteRequest(NodeRequest[Value]):
-    """A request to the program that is sent along, which runs as root."""
-
-    do: ClassVar[str]
-    """The request's name in `picluster.provision.remote.program.HANDLER_MODULES`."""
-
-    def message(self) -> Mapping[str, object]:
-        """Return the JSON fields that are sent to the node beside the request's name. By default, these are all fields of
-        the dataclass."""
-        return {field.name: to_plain(getattr(self, field.name)) for field in fields(self)}
-
-    def inspection(self) -> SoftwareRequest[Value | None] | None:
-        """Return the same question for `picluster.cli.inspection`, if there is one. That is asked first, since it needs no
-        password for sudo. Its answer counts unless it is None."""
-        return None
-
-    def read(self, answers: Iterable[Answer]) -> Value:  # noqa: ARG002  subclasses read them
-        """Convert the node's messages into the answer, which is None by default. The messages arrive while this iterates
-        over them."""
-        return cast("Value", None)
 
 
 class CommandRequest(NodeRequest[Value]):
@@ -212,11 +189,3 @@ class RelayedRequest(CommandRequest[Value]):
     @abstractmethod
     def line(self) -> str:
         """Return the request as the line of text that is relayed to the daemon."""
-
-
-def last_answer(answers: Iterable[Answer], kind: str = "") -> Answer:
-    """Return the last answer, of this kind if one is given. Raises ProvisionError if there is none."""
-    matching = [answer for answer in answers if kind in ("", answer.get("kind"))]
-    if not matching:
-        raise ProvisionError(NO_RESULT)
-    return matching[-1]

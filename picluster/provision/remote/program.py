@@ -9,7 +9,7 @@ import signal
 import sys
 import zlib
 from importlib import import_module
-from io import BufferedIOBase
+from io import BufferedIOBase, BufferedReader
 from typing import Any, get_type_hints
 
 from picluster.core.model.serialization import Plain, from_plain, to_plain
@@ -19,12 +19,10 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel, ControllerGone
 from picluster.provision.software.standalone_loader import ModuleFinder
 
-HANDLER_MODULES: dict[str, str] = {}
-"""The module that answers each request, with its function `serve(channel, node, request)`."""
 TERMINATION_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 
 
-def main(incoming: BufferedIOBase, outgoing: BufferedIOBase) -> int:
+def main(incoming: BufferedReader, outgoing: BufferedIOBase) -> int:
     """Answer the controller's requests until the input ends. Returns the exit code, which is 1 after a failure, or if the
     controller disconnected during a request."""
     os.umask(0o022)
@@ -38,10 +36,9 @@ def main(incoming: BufferedIOBase, outgoing: BufferedIOBase) -> int:
         signal.signal(number, handle_signal)
     try:
         while not channel.hung_up:
-            request = _read_next_request(channel)
-            if request is None:
+            if not incoming.peek(1):
                 return 0
-            has_succeeded = _dispatch_request(channel, request)
+            has_succeeded = _answer_request(channel)
             channel.report_end()
             if not has_succeeded:
                 break  # the input may contain the rest of this request
@@ -64,29 +61,15 @@ def run_call(node: Node, request: dict[str, Any]) -> Plain:
         raise Failure(f"{error.filename}: {error.strerror}" if error.filename else error.strerror or str(error)) from error
 
 
-def _read_next_request(channel: ControllerChannel) -> dict[str, Any] | None:
-    """Return the next request, or None at the end of the input. An invalid line becomes an unknown request, which is then
-    refused."""
+def _answer_request(channel: ControllerChannel) -> bool:
+    """Tell whether the request has succeeded. A failure is reported to the controller. Raises `ControllerGone`."""
     try:
-        return channel.read_request()
-    except ControllerGone:
-        return None
-    except (TypeError, ValueError) as error:
-        return {"do": f"({error})"}
-
-
-def _dispatch_request(channel: ControllerChannel, request: dict[str, Any]) -> bool:
-    """Pass a request to the module that handles it, and return whether it succeeded. A failure is reported to the
-    controller. Raises `ControllerGone`."""
-    try:
+        request = channel.read_request()
         node = Node(str(request.get("root", "/")), controller=channel)
         if "sources" in request:
             sys.meta_path.insert(0, ModuleFinder(json.loads(zlib.decompress(binascii.a2b_base64(request["sources"]))), {}))
         with hold_work_locks(map(node.locate, request.get("work_locks", ()))):
-            if request.get("do") == "call":
-                channel.send("result", value=run_call(node, request))
-            else:
-                import_module(_find_handler_module(request)).serve(channel, node, request)
+            channel.send("result", value=run_call(node, request))
     except Busy as busy:
         channel.send("busy", who=busy.who, since=busy.since)
     except Failure as failure:
@@ -96,11 +79,3 @@ def _dispatch_request(channel: ControllerChannel, request: dict[str, Any]) -> bo
     else:
         return True
     return False
-
-
-def _find_handler_module(request: dict[str, Any]) -> str:
-    """Return the name of the module that handles a request. Raises Failure for an unknown request."""
-    name = str(request.get("do"))
-    if name not in HANDLER_MODULES:
-        raise Failure(f"unknown request {name}; expected one of {', '.join(HANDLER_MODULES)}")
-    return HANDLER_MODULES[name]

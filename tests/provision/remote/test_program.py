@@ -94,7 +94,7 @@ def test_a_blob_that_is_something_else_is_refused(node: Pretended, session: Sess
     assert not list(node.at(f"{STATE}/blobs").iterdir())
 
 
-@pytest.mark.parametrize("line", [b"hello\n", b"[]\n", b'{"do": "dance"}\n', b'{"do": "call", "root": "/nowhere/at/all"}\n'])
+@pytest.mark.parametrize("line", [b"hello\n", b"[]\n", b'{"function": "dance"}\n', b'{"root": "/nowhere/at/all"}\n'])
 def test_what_is_no_request_is_said_to_be_none(session: Session, line: bytes) -> None:
     session.outgoing.write(line)
     session.outgoing.flush()

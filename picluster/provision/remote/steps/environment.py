@@ -28,7 +28,7 @@ from picluster.provision.steps import Blob, Step
 TEST_TIMEOUT_S = 120.0
 FOR_CONTROLLERS = (
     r"/(rich/|picluster/(apps/(commands|moves)/|cards/|controller/|provision/software/|(.+/)?install(/|\.py)"
-    r"|(provision|volumes|services/(layers|volume_data))/remote/(?!copies\.py|.*__init__)))"
+    r"|.+/remote/(?!copies\.py|.*__init__)))"
 )
 """Modules that no daemon loads. Compiling takes most of the time of this step, so these are compiled when they are used."""
 SCRIPT = """#!{python}
