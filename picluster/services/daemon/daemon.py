@@ -3,6 +3,12 @@
 
 It never waits for a service, a disk or systemd: it sends requests to systemd, and reads the results in a later turn. Only
 the kernel has to work.
+
+When idle, it checks its services when systemd or the replicator notifies it, and every two seconds to report their state. In
+between, it checks only leases and stray processes, twice a second. It polls every 50 ms while a service stops; during a
+start, it polls only that unit, and checks everything every 250 ms. Because it has real-time priority, it sleeps for up to
+250 ms after a long pass, unless a lease is about to expire. It keeps its view of a container until the unit's state changes,
+for two seconds at most. Free space, hung storage, sensors and health checks are polled too.
 """
 
 from __future__ import annotations
