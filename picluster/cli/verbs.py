@@ -24,7 +24,7 @@ VERBS = {
     "backup": "back up service data, or list the backups",
     "restore": "restore a service's data from a backup",
     "recover": "recover the cluster after losing Pis, cards or your computer",
-    "rehearse": "test a restore without touching the running service",
+    "rehearse": "test a backup (`services rehearse` tests a failover)",
     "status": "show the state; exit code 0 healthy, 1 degraded, 2 down",
     "watch": "show the live dashboard of a running cluster",
     "events": "show events from all agents, sorted by time",

@@ -36,10 +36,12 @@ class RemoveOptions(InventoryOption, YesOption, DryRunOption, JsonOption):
         "NAME",
         default=None,
         completes=Completion.SERVICES,
-        help="the app, service or site to remove; with --delete-data, the volume to delete",
+        help="the app, service or site to remove; with --delete-data, the name under which its data is listed",
     )
     delete_data: bool = flag(
-        "--delete-data", help="delete the data that a removed service left on the Pis; without a name, list such data"
+        "--delete-data",
+        help="permanently delete what a removed app or service left on the Pis: its volume with all replicas and the data "
+        "set aside there, its containers' layers, and its logs. Backups stay. Without a name, list such data",
     )
 
 

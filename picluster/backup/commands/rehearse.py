@@ -1,4 +1,4 @@
-"""Test a restore without touching the running service.
+"""Test a backup by restoring it, without touching the running service.
 
     picluster rehearse wiki                  test whether wiki would run with its newest backup
     picluster rehearse wiki --at yesterday   test yesterday's last backup

@@ -112,7 +112,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "rehearse",
-        "test whether the node that would take over an app can start it",
+        "test a failover: whether the node that would take over an app can start it",
         "picluster.services.commands.rehearse_takeovers",
         "    picluster services rehearse           test the takeover of every app\n"
         "    picluster services rehearse immich    test the takeover of one app\n\n"
