@@ -88,3 +88,17 @@ def test_a_command_on_the_nodes_loads_no_steps() -> None:
     loaded = loaded_by("status", "parse_line('run', ['true'])")
     assert "picluster.provision.commands.run" in loaded
     assert [name for name in loaded if name.startswith("picluster.provision.remote.steps")] == []
+
+
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="lazy imports came with Python 3.15")
+def test_an_everyday_verb_loads_only_what_it_uses() -> None:
+    program = """
+import sys, typing
+from picluster.cli.main import main
+sys.argv = ["picluster", "logs", "--help"]
+main()
+assert not {"picluster.agent.clients.cluster", "picluster.provision.plan"} & set(sys.modules)
+from picluster.core.model.status import AgentStatus
+assert typing.get_type_hints(AgentStatus)["cluster"].__name__ == "ClusterSnapshot"
+"""
+    subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=60, env=build_lab_environment(), check=True)

@@ -53,6 +53,10 @@ LIMITED = {
 }
 """The systems on which each of these verbs works, and the advice for others. The daemons that macOS has are those of the
 demo."""
+OWN_TERMINAL = (*LIMITED, "watch", "ssh", "docs", "completion", "image")
+"""The verbs that get no notice when they are silent: daemons, and those that manage the terminal or pass it on."""
+LAZY_VERBS = ("up", "services", *COMPOSE_WORDS, "logs", "status", "doctor", "events", "volumes")
+"""The everyday verbs, which import each of our modules at its first use."""
 NODE_LIBRARIES = frozenset({"fcntl", "grp", "pwd", "termios"})
 """Parts of Python that Windows lacks. Only options for nodes, such as `--run-dir`, load them."""
 
@@ -72,6 +76,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     program = " ".join(["picluster", *[argument for argument in command_line[:1] if argument in (*VERBS, *COMPOSE_WORDS)]])
     if arguments is None:
         atexit.register(gc.freeze)  # or Python would search all objects for garbage, several times, before it ends
+        if command_line and command_line[0] in LAZY_VERBS:
+            import_lazily()
     prepare_output()
     drop_forbidden_path_entries()
     try:
@@ -116,6 +122,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return code
 
 
+def import_lazily() -> None:
+    """Defer the imports among our own modules, if Python can (PEP 810).
+
+    Other imports stay as they are, since `dataclasses` does not recognise a `ClassVar` that is still to be imported.
+    """
+    if sys.version_info >= (3, 15):
+        sys.set_lazy_imports_filter(
+            lambda importer, name, _names: str(importer).startswith("picluster.") and name.startswith("picluster.")
+        )
+        sys.set_lazy_imports("all")
+
+
 def dispatch(arguments: Sequence[str]) -> int:
     """Print the first screen, the help or the version, or run the verb that the arguments name, and return the exit code.
 
@@ -149,7 +167,14 @@ def dispatch(arguments: Sequence[str]) -> int:
             raise PiclusterError(reason)
         print(f"usage: picluster {verb}\n\n{VERBS[verb]}. However, {reason}")
         return 0
-    return run_command(verb, arguments[1:])
+    if verb in OWN_TERMINAL:
+        return run_command(verb, arguments[1:])
+    from picluster.core.console.silence import SILENCE_NOTICE  # noqa: PLC0415  the agent has to start quickly
+
+    with SILENCE_NOTICE.watch_output():
+        if {"-f", "--follow", "-w", "--watch"} & set(arguments):
+            SILENCE_NOTICE.repeats = False
+        return run_command(verb, arguments[1:])
 
 
 def run_command(verb: str, line: Sequence[str]) -> int:

@@ -18,6 +18,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, DryRunOption, YesOption, flag, option, word
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
@@ -146,6 +147,7 @@ def _parse_source(source: str, inventory: Inventory, path: Path) -> tuple[OldMac
     host = remote[1]
     folder = remote[2] or "~"
     node = inventory.node(host)
+    SILENCE_NOTICE.switch_off()
     ssh_command = ["ssh", "--", host] if node is None else build_node_ssh_command(inventory, open_secrets(path), node)
     return OldMachine(host, ssh_command, folder), folder
 

@@ -13,6 +13,7 @@ from picluster.cards.commands.card_secrets import ClusterCards
 from picluster.cards.commands.disk_choice import DiskSettings
 from picluster.cards.commands.image_choice import ImageSettings
 from picluster.core.console.dialogue import show_message
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.portable.processes import run_interactively
 from picluster.core.system.sudo_user import sudo_prefix
 from picluster.errors import PiclusterError, RootNeededError
@@ -30,6 +31,7 @@ def write_replacement_card(inventory_path: Path, node: str, *, may_use_sudo: boo
             if not may_use_sudo:
                 raise
             show_message(f"{error}; using sudo")
+            SILENCE_NOTICE.suspend()
             # -P: root imports nothing from the working directory.
             return run_interactively([*sudo_prefix(), sys.executable, "-Pm", __name__, str(inventory_path), node]) == 0
     except (PiclusterError, OSError) as error:

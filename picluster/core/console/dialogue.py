@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from typing import TextIO
 
 from picluster.core.console.progress_line import PROGRESS_LINE, can_redraw
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.portable.console import HIDDEN_MARK, has_keyboard, is_answered_by_pipe
 from picluster.core.texts.layout import COMMAND, format_next_steps, pad_command, wrap_text
 from picluster.errors import AccessError, PiclusterError
@@ -43,6 +44,7 @@ def ask_at_terminal(question: str, *, secret: bool) -> str:
         raise AccessError(f"there is no terminal to prompt on: {question.strip()}")
     try:
         if secret:
+            SILENCE_NOTICE.suspend()  # getpass opens the terminal itself
             return getpass.getpass(question)
         print(question, end="", file=sys.stderr, flush=True)
         return sys.stdin.readline().strip()

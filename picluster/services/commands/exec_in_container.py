@@ -10,6 +10,7 @@ from contextlib import suppress
 from picluster.agent.commands.node_inventory import NODE_INVENTORY, is_on_node
 from picluster.core.console.command import Command
 from picluster.core.console.options import flag, option, repeated, words
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.login_shell import join_words, mark_command, skip_greeting
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
@@ -113,10 +114,12 @@ def run(options: ExecOptions) -> int:
     as_root = ["sh", "-c", AS_ROOT, "-", *command]
     if path == NODE_INVENTORY:
         _require_local_container(service)
+        SILENCE_NOTICE.suspend()
         replace_process(as_root)
     with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
         node = find_running_nodes(session, service)[0]
     program, *ssh_options = build_node_ssh_command(inventory, open_secrets(path), node)
+    SILENCE_NOTICE.suspend()
     if at_terminal:
         replace_process([program, "-t", "-o", "LogLevel=ERROR", *ssh_options, join_words(as_root)])
     return relay_output([program, "-T", *ssh_options, mark_command(as_root)], skip_greeting)

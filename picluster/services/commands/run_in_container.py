@@ -13,6 +13,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.console.options import flag, option, words
 from picluster.core.console.progress_line import PROGRESS_LINE
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.login_shell import join_words, mark_command, skip_greeting
 from picluster.core.model.services import Service
 from picluster.core.portable.processes import relay_output, run_interactively
@@ -63,6 +64,7 @@ def run(options: RunOptions) -> int:
         ):
             program, *ssh_options = build_node_ssh_command(inventory, session.secrets, access.nodes[0])
             PROGRESS_LINE.erase()
+            SILENCE_NOTICE.suspend()
             sys.stdout.flush()
             if order.has_terminal:
                 return run_interactively(

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.portable.processes import run_interactively
 from picluster.errors import PiclusterError
 
@@ -29,6 +30,7 @@ def edit_in_editor(name: str, content: bytes) -> Iterator[bytes]:
     keeps_file = False
     try:
         file.write_bytes(content)
+        SILENCE_NOTICE.suspend()
         try:
             command = [editor] if shutil.which(editor) else shlex.split(editor)
             code = run_interactively([shutil.which(command[0]) or command[0], *command[1:], str(file)])

@@ -18,6 +18,7 @@ Answer = str | Callable[[str], str]
 
 COLUMNS = 160
 SLOW_LOGINS = re.compile(r"\rconnecting to [^\r\n]* …(?:\r(?!connecting to ))?")
+SILENCE_NOTICE = re.compile(r"working …\r\x1b\[2K")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +27,7 @@ class Said:
 
     code: int
     text: str
-    """All of it, as plain lines, except `SLOW_LOGINS`: any command may show them on a busy machine."""
+    """All of it, as plain lines, except `SLOW_LOGINS` and `SILENCE_NOTICE`, which a busy machine causes."""
     took_s: float
     screen: str
     """Without the lines that it has erased again, such as its progress."""
@@ -78,7 +79,8 @@ def typed(
         os.close(terminal)
     code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     ended = time.monotonic()
-    return Said(code, SLOW_LOGINS.sub("", plain(text)), ended - began, screen(text), (shown or ended) - began)
+    lines = SLOW_LOGINS.sub("", plain(SILENCE_NOTICE.sub("", text)))
+    return Said(code, lines, ended - began, screen(text), (shown or ended) - began)
 
 
 def plain(text: str) -> str:

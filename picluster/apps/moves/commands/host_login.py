@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, cast
 from picluster.agent.commands.own_machine import find_own_node
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost, connect_to_docker_host
 from picluster.core.console.dialogue import ask_at_terminal
+from picluster.core.console.silence import SILENCE_NOTICE
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.network.name_lookup import resolve_host_names
@@ -80,6 +81,7 @@ def log_in_to_docker_host(
     with ExitStack() as logins:
         if node is None:
             ask_password = partial(ask_at_terminal, f"Password for sudo on {name}: ", secret=True)
+            SILENCE_NOTICE.switch_off()
             ssh_command = [] if name == THIS_MACHINE else ["ssh", "--", name]
             host = logins.enter_context(connect_to_docker_host(name, ssh_command, ask_password if has_keyboard() else None))
         else:
