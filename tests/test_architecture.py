@@ -73,6 +73,7 @@ OTHERS = {
     "inventory/images": {"pathlib"},
     "inventory/salvage": {"pathlib"},
     "apps/moves/commands": ROLES["commands"] | {"shutil", "threading"},
+    "core/console/silence": {"sys", "threading", "time"},
     "provision/commands/early_login": ROLES["commands"] | {"threading"},
     "backup/secrets": {"pathlib"},
     "lights/board_glyphs": {"rich"},
