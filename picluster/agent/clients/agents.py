@@ -89,6 +89,7 @@ class Agents:
         The agent of a named node may be restarting, so ControlError is raised only if it does not answer in the last turn.
         """
         failure = None
+        wait.is_quick = node is None  # a named node may be down, and each turn would then try to log in
         for _ in wait:
             try:
                 snapshot = self.fetch_snapshot(node)

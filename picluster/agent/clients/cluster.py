@@ -110,6 +110,9 @@ class Cluster(Agents):
                 self.silent_nodes[name] = str(outcome.failure)
         return {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
+    def fetch_status(self, node: str | None = None) -> AgentStatus:
+        return super().fetch_status(node) if node or self._default_node else self._choose_default_node()
+
     def fetch_agent_reports(self) -> dict[str, AgentReport]:
         """Ask all agents which nodes they hear and who holds each address, and return the answers by node."""
         return {name: build_agent_report(name, status.cluster) for name, status in self.fetch_statuses().items()}
@@ -128,8 +131,9 @@ class Cluster(Agents):
                 with suppress(ControlError):  # then another agent is chosen
                     return self._send_request(self._default_node, request)
                 self._default_node = ""
-            name = self._default_node or self._choose_default_node()
-            self._default_node = name
+            if not self._default_node:
+                self._choose_default_node()
+            name = self._default_node
         return self._run_on_node(name, lambda _node, shell: send(shell, AskAgent(request)))
 
     def _run_on_node(self, name: str, task: Task[Value]) -> Value:
@@ -146,17 +150,19 @@ class Cluster(Agents):
             raise ControlError(f"{name}: {outcome.failure}")
         return outcome.value
 
-    def _choose_default_node(self) -> str:
-        """Return the node whose agent is asked when any agent will do. Raises ControlError if none answers.
+    def _choose_default_node(self) -> AgentStatus:
+        """Choose the agent that is asked when any will do, and return its status. Raises ControlError if none answers.
 
         Prefers the agent that knows most services; then the one with most living voters.
         """
-        snapshots = {name: status.cluster for name, status in self.fetch_statuses().items()}
-        if not snapshots:
+        statuses = self.fetch_statuses()
+        if not statuses:
             raise ControlError(
                 f"no agent responds: {'; '.join(f'{name}: {why}' for name, why in self.silent_nodes.items())}"
             )
-        return max(snapshots, key=lambda name: (len(snapshots[name].services), len(snapshots[name].quorum.alive)))
+        views = {name: status.cluster for name, status in statuses.items()}
+        self._default_node = max(views, key=lambda name: (len(views[name].services), len(views[name].quorum.alive)))
+        return statuses[self._default_node]
 
     def try_snapshot(self, node: str) -> ClusterSnapshot | None:
         """Return the cluster as the node's agent sees it; None if the agent does not answer."""

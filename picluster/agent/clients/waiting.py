@@ -6,6 +6,9 @@ import time
 from collections.abc import Callable, Iterator
 
 POLL_S = 0.25
+QUICK_POLL_S = 0.03
+QUICK_S = 5.0
+"""Most orders take effect within this time, and somebody is waiting at a terminal."""
 REST_FACTOR = 4
 """A turn is followed by a pause so many times as long. An agent with many apps takes long to answer, and with its real-time
 priority, it would take the processor from the work that is waited for."""
@@ -23,6 +26,8 @@ class Wait:
         self._now_s = now_s
         self._began_s = now_s()
         self._extended_s = self._began_s
+        self.is_quick = False
+        """Whether a turn is so cheap that the first ones may follow closely."""
 
     @property
     def waited_s(self) -> float:
@@ -44,4 +49,5 @@ class Wait:
             yield
             if self.idle_s >= self._patience_s:
                 return
-            self._pause(min(max(POLL_S, REST_FACTOR * (self._now_s() - began_s)), LONGEST_POLL_S))
+            shortest_s = QUICK_POLL_S if self.is_quick and self.waited_s < QUICK_S else POLL_S
+            self._pause(min(max(shortest_s, REST_FACTOR * (self._now_s() - began_s)), LONGEST_POLL_S))

@@ -111,7 +111,8 @@ def change_service_state(
         except PiclusterError:
             if node == (holder or node):
                 raise
-    agents.pause(STALE_REPORT_S)
+    if not all(map(_is_settled, view.nodes)):
+        agents.pause(STALE_REPORT_S)
 
     def is_restarted(current: ServiceView) -> bool:
         """Tell whether the service runs, and has started since the restart was requested."""
@@ -122,6 +123,11 @@ def change_service_state(
         problem = f"{name} could not start again on {holder}, whose /run is full"
         raise ControlError(f"{problem}. Now it {describe_place(view)}. Delete files in /run on {holder}, or reboot it")
     return view
+
+
+def _is_settled(report: ServiceNodeView) -> bool:
+    """Tell whether this report cannot be taken for the result of a restart that follows it."""
+    return report.state is ServiceState.STOPPED or (report.state is ServiceState.RUNNING and report.for_s > STALE_REPORT_S)
 
 
 def _refuse_impossible_restart(view: ServiceView) -> None:

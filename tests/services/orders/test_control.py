@@ -120,6 +120,16 @@ def test_the_address_always_leads_to_a_node_on_which_a_slow_program_answers():
     assert (program.unanswered_s, program.fewest, program.moves) == (0, 2, 1)
 
 
+@pytest.mark.parametrize(("ran_s", "is_quick"), [(60, True), (0, False)])
+def test_a_restart_ends_as_soon_as_its_result_cannot_be_an_old_report(ran_s, is_quick):
+    before = replace(home(), nodes=(ServiceNodeView("pi1", RUNNING, ran_s),))
+    cluster = Pretended(before, before, home(ServiceState.STARTING), home(RUNNING))
+    agents = agents_of(cluster)
+    change_service_state(agents, "restart", "home")
+    assert agents.now_s() < 0.1 if is_quick else agents.now_s() >= 1
+    assert len(cluster.seen) == (1 if is_quick else 2)
+
+
 def test_what_has_failed_is_restarted_where_it_failed():
     cluster, view = changed("restart", home(STOPPED, FAILED), home(STOPPED, RUNNING))
     assert cluster.asked == [("pi2", "restart-service", "home")]
@@ -167,6 +177,7 @@ def test_the_agent_that_hears_most_is_asked():
     with NodePool(enter, Heard().prompts()) as pool:
         remote = Cluster(pool, inventory_of("pi4", "pi1", "pi2", "pi3"))
         assert remote.fetch_snapshot() == SCENE
+        assert len(shells["pi2"].commands) == 1, "the answer by which it was chosen is not fetched again"
         remote.ask(None, {"do": "stop-service", "service": "home"})
         assert "stop-service" in shells["pi2"].commands[-1]
         with pytest.raises(ControlError, match="no agent responds: pi3: no route"):
