@@ -134,6 +134,8 @@ class NodeConnector:
             secrets.controller_key_path, prompts.ask, self.trust.wait_for_pending_keys, typed_passwords
         )
         self.configuration = UserSshConfig.load()
+        self.reached_hosts: dict[str, str] = {}
+        """Where each node has last proved its host key."""
 
     def use_inventory(self, inventory: Inventory) -> None:
         self._inventory = inventory
@@ -145,11 +147,13 @@ class NodeConnector:
         target = build_ssh_target(node)
         try:
             with self.trust.track_connection(node.name):
-                return connect(target, self.credentials, self.trust, self.configuration, search=partial(self._search, node))
+                shell = connect(target, self.credentials, self.trust, self.configuration, search=partial(self._search, node))
         except AccessError as error:
             if lacks_network_for(self.configuration.find_routes(target)[0]):
                 raise OfflineError("this computer has no network") from error
             raise
+        self.reached_hosts[node.name] = shell.host
+        return shell
 
     def _search(self, node: Node) -> tuple[str, ...]:
         """A node with an address in the inventory is looked for only if its host key is known."""

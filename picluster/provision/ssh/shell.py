@@ -267,6 +267,11 @@ class SshShell:
             return OpenCommand(self._start_command(command), (b"", b""), self._translate_errors)
 
     @property
+    def host(self) -> str:
+        """The name or address at which the login has worked."""
+        return self._route.host
+
+    @property
     def is_open(self) -> bool:
         return bool(self._login.transport.is_active())
 

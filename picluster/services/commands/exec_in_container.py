@@ -17,7 +17,7 @@ from picluster.core.model.services import Service
 from picluster.core.portable.processes import capture, relay_output, replace_process
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import resolve_inventory_name
-from picluster.provision.commands.chosen_nodes import locate_ssh_target, open_inventory
+from picluster.provision.commands.chosen_nodes import build_ssh_target, locate_ssh_target, open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import NodeConnector, open_session
 from picluster.provision.nodes.prompts import Prompts
@@ -116,9 +116,11 @@ def run(options: ExecOptions) -> int:
         _require_local_container(service)
         SILENCE_NOTICE.suspend()
         replace_process(as_root)
-    with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
+    watcher = QuietWatcher(inventory.nodes)
+    connector = NodeConnector(inventory, open_secrets(path), Prompts(watcher))
+    with open_session(path, inventory, watcher, connector=connector) as session:
         node = find_running_nodes(session, service)[0]
-    program, *ssh_options = build_node_ssh_command(inventory, open_secrets(path), node)
+    program, *ssh_options = build_node_ssh_command(inventory, session.secrets, node, connector.reached_hosts.get(node.name))
     SILENCE_NOTICE.suspend()
     if at_terminal:
         replace_process([program, "-t", "-o", "LogLevel=ERROR", *ssh_options, join_words(as_root)])
@@ -134,9 +136,11 @@ def _require_local_container(service: Service) -> None:
         )
 
 
-def build_node_ssh_command(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:
+def build_node_ssh_command(inventory: Inventory, secrets: Secrets, node: Node, reached_host: str | None = None) -> list[str]:
+    """A node that has just been reached at its own address is not searched for."""
     login = NodeConnector(inventory, secrets, Prompts(QuietWatcher([node])))
-    target = locate_ssh_target(inventory, node, login.configuration)
+    is_at_home = reached_host == str(node.address)
+    target = build_ssh_target(node) if is_at_home else locate_ssh_target(inventory, node, login.configuration)
     return build_openssh_command(target, login.credentials.key_file, login.trust, login.configuration)
 
 

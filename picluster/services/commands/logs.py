@@ -18,7 +18,7 @@ from datetime import datetime
 from heapq import merge
 from pathlib import Path
 
-from picluster.agent.clients.cluster import Cluster
+from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.commands.agent_access import RUN_DIR, read_local_status
 from picluster.agent.commands.node_inventory import NODE_INVENTORY, is_on_node
 from picluster.core.console.command import Command
@@ -244,16 +244,21 @@ def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, n
     """Print the lines that match the query from all nodes, merged by time, and return the exit code.
 
     Every member that is up is asked, since an earlier inventory may have placed the app there; a message names each silent
-    one. Only the nodes that have the services count for the exit code, if they are known. `watcher.log` is replaced.
+    one. Only the nodes that have the services count for the exit code, if they are known. The agents are asked only after
+    a failure. `watcher.log` is replaced.
     """
     members = [node for node in cluster.inventory.nodes if node.role is Role.MEMBER]
-    silent, holders = _find_silent_nodes_and_holders(cluster, query)
+    logins = cluster.pool.run_on_each(members, lambda _node, _shell: None, ANSWER_S, quietly=True)
+    unreached = {name for name, login in logins.items() if not login.ok}
+    cluster.skip_nodes(unreached)
+    silent = unreached and unreached & _find_silent_nodes_and_holders(cluster, query)[0]
     nodes = [node for node in members if node.name not in silent]
     for node in members:
         if node.name in silent:
             advice = f"If it is on, log in to it and run: picluster logs {name}"
             show_message(f"{node.name} is not responding, so its logs are missing. {advice}")
     codes = _stream_logs(cluster, watcher, query, nodes)
+    holders = _find_silent_nodes_and_holders(cluster, query)[1] if combine_exit_codes(codes.values()) else ()
     return combine_exit_codes(code for name, code in codes.items() if name in (holders or codes))
 
 

@@ -17,6 +17,7 @@ from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.services import RunMode, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import DataView, ServiceNodeView, ServiceView
+from picluster.errors import AccessError
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.services.commands.list_services import describe_service_states, print_service_states
@@ -147,6 +148,9 @@ def test_the_logs_of_all_nodes_that_are_up_are_merged_by_time(capsys):
     scene = replace(scene, nodes=tuple(replace(node, uptime_s=None) if node.name == "pi1" else node for node in scene.nodes))
 
     def enter(node):
+        if node.name == "pi1":
+            raise AccessError("no route to host")
+
         def program(line, _root):
             if "home-assistant.service" in line:
                 return 0, [f"{time_s}.0 home: line {time_s}" for time_s in times_s[node.name]]
@@ -164,6 +168,16 @@ def test_the_logs_of_all_nodes_that_are_up_are_merged_by_time(capsys):
     assert (
         "pi1 is not responding, so its logs are missing. If it is on, log in to it and run: picluster logs home\n" in errors
     )
+
+
+def test_logs_need_no_agent_if_every_node_answers(capsys):
+    nodes = nodes_of("pi1", "pi2")
+    shells = {node.name: Answering(program=lambda _line, _root: (0, ["1.0 home: a line"])) for node in nodes}
+    watcher = MergingWatcher(nodes)
+    with NodePool(lambda node: shells[node.name], Prompts(watcher)) as pool:
+        assert print_merged_logs(Cluster(pool, inventory_of(*shells)), watcher, Query("", ["home.service"], 4), "home") == 0
+    assert capsys.readouterr().out.count("a line") == 2
+    assert [len(shell.commands) for shell in shells.values()] == [1, 1]
 
 
 def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
