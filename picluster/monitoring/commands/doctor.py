@@ -28,8 +28,8 @@ from picluster.core.vitals import Rating
 from picluster.discovery.commands.network_scan import NetworkScan
 from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryOption, find_inventory, list_inventories
 from picluster.monitoring.doctor import output
-from picluster.monitoring.doctor.checks import run_checks
-from picluster.monitoring.doctor.evidence import Network
+from picluster.monitoring.doctor.checks import Diagnosis, run_checks
+from picluster.monitoring.doctor.evidence import Evidence, Network
 
 LISTENING_S = 3.0
 """How long to listen for mDNS: machines answer a question within half a second."""
@@ -51,6 +51,15 @@ def run(options: DoctorOptions) -> int:
     """Gather evidence from the cluster or this machine, scan the network, run all checks, show the findings, and return
     their exit code. With `--report`, show a bug report instead, and save it after asking, or at once with `--yes`."""
     path = find_inventory(options.inventory) if options.report else choose_inventory(options.inventory, options.nodes)
+    shown: list[Diagnosis] = []
+
+    def show_early(evidence: Evidence) -> None:
+        if not (options.json or options.report):
+            diagnoses = run_checks(evidence)
+            for line in format_findings(evidence, diagnoses, (), everything=options.all)[:-1]:
+                print(line, flush=True)
+            shown.extend(diagnoses)
+
     if path is None:
         from picluster.monitoring.commands.doctor_on_node import gather_local_evidence  # noqa: PLC0415  it needs Linux
 
@@ -58,7 +67,7 @@ def run(options: DoctorOptions) -> int:
     else:
         from picluster.monitoring.commands.doctor_evidence import gather_cluster_evidence  # noqa: PLC0415  SSH is loaded only if needed
 
-        evidence = gather_cluster_evidence(path, options.nodes, scan_network, quiet=options.json)
+        evidence = gather_cluster_evidence(path, options.nodes, scan_network, quiet=options.json, show_early=show_early)
     diagnoses = run_checks(evidence)
     if path and options.report:
         from picluster.monitoring.commands.doctor_report import write_report  # noqa: PLC0415  as above
@@ -67,19 +76,22 @@ def run(options: DoctorOptions) -> int:
     elif options.json:
         print(json.dumps(output.as_json(diagnoses), indent=2))
     else:
-        services = evidence.inventory.services if evidence.inventory else ()
-        apps = {name: service.app_name for service in services for name in (service.name, service.app_name)}
-        wrap = partial(fit_to_terminal, stream=sys.stdout)
-        lines = output.format_diagnoses(
-            diagnoses,
-            colour_heading,
-            everything=options.all,
-            apps=apps,
-            wrap=wrap,
-            wrap_command=partial(wrap, is_command=True),
-        )
-        print(*lines, sep="\n")
+        print(*format_findings(evidence, diagnoses, shown, everything=options.all), sep="\n")
     return output.exit_code(diagnoses)
+
+
+def format_findings(
+    evidence: Evidence, diagnoses: Sequence[Diagnosis], shown: Sequence[Diagnosis], *, everything: bool
+) -> list[str]:
+    """Return the lines of the findings that were not `shown` yet, and last the summary of all."""
+    services = evidence.inventory.services if evidence.inventory else ()
+    apps = {name: service.app_name for service in services for name in (service.name, service.app_name)}
+    wrap = partial(fit_to_terminal, stream=sys.stdout)
+    wrap_command = partial(wrap, is_command=True)
+    lines = output.format_diagnoses(
+        diagnoses, colour_heading, everything=everything, apps=apps, wrap=wrap, wrap_command=wrap_command, shown=shown
+    )
+    return list(lines)
 
 
 def choose_inventory(named_path: Path | None, nodes: Sequence[str]) -> Path | None:

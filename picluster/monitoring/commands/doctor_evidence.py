@@ -29,13 +29,13 @@ from picluster.monitoring.doctor.evidence import (
     list_probe_targets,
 )
 from picluster.monitoring.doctor.network_checks import list_active_firewalls
-from picluster.monitoring.doctor.signs import Examination, ProbeTargets
-from picluster.monitoring.remote.diagnostics import examine
+from picluster.monitoring.doctor.signs import DhcpProbe, Examination, ProbeTargets
+from picluster.monitoring.remote.diagnostics import collect_dhcp_probes, examine, start_dhcp_probes
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.firewall.port_test import PortFindings, PortTest
-from picluster.provision.nodes.calls import send, send_quietly
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.requests import CommandRequest, Reply, SoftwareRequest, call
@@ -67,94 +67,127 @@ class HasRootWithoutPassword(CommandRequest[bool]):
 
 
 def gather_cluster_evidence(
-    inventory_path: Path, node_names: Sequence[str], scan_network: Callable[[], Network], *, quiet: bool
+    inventory_path: Path,
+    node_names: Sequence[str],
+    scan_network: Callable[[], Network],
+    *,
+    quiet: bool,
+    show_early: Callable[[Evidence], None],
 ) -> Evidence:
     """Examine the named nodes (all if none is named) over SSH, the network and the secrets, and return the evidence. `quiet`
     hides the progress. If the secrets are unusable, no login is tried, and these nodes count as unreached.
 
-    `scan_network` scans this machine's network. Raises PiclusterError if the inventory has errors, or no such node.
+    `scan_network` scans this machine's network. `show_early` gets all other evidence while the DHCP server is awaited.
+    Raises PiclusterError if the inventory has errors, or no such node.
     """
-    inventory, content = read_for_nodes(inventory_path)
-    nodes = select_nodes(inventory, node_names)
-    secrets_state = inspect_secrets(inventory_path)
-    with ThreadPoolExecutor(1) as threads:
+    with ThreadPoolExecutor() as threads:
+        inventory, content = read_for_nodes(inventory_path)
+        nodes = select_nodes(inventory, node_names)
+        secrets_state = inspect_secrets(inventory_path)
         scan = threads.submit(scan_network)
-        # Secrets that others may read are not used, so no login is possible then.
-        outcomes: Mapping[str, Outcome[ExaminedNode]] = {}
-        ports = PortFindings()
-        if not secrets_state.problem:
-            with open_session(inventory_path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
-                outcomes = examine_nodes(session, nodes, scan.result)
-                ports = probe_ports(session, [outcome.value for outcome in outcomes.values() if outcome.value])
-    return Evidence(
-        patients=[outcome.value for outcome in outcomes.values() if outcome.value is not None],
-        inventory=inventory,
-        digest=hashlib.sha256(content).hexdigest(),
-        place=str(inventory_path),
-        unreached={
-            node.name: Unreached(secrets_state.problem) if secrets_state.problem else explain_unreached(outcomes[node.name])
-            for node in nodes
-            if secrets_state.problem or not outcomes[node.name].ok
-        },
-        network=scan.result(),
-        keeping=secrets_state,
-        gathered=(
-            ports,
-            *(part.gather(inventory_path, inventory, secrets_state) for part in load_feature_parts("evidence", Gatherer)),
-        ),
-    )
+        parts = load_feature_parts("evidence", Gatherer)
+        gathering = [threads.submit(part.gather, inventory_path, inventory, secrets_state) for part in parts]
+
+        def assemble(outcomes: Mapping[str, Outcome[ExaminedNode]], ports: PortFindings) -> Evidence:
+            problem = secrets_state.problem
+            return Evidence(
+                patients=[outcome.value for outcome in outcomes.values() if outcome.value is not None],
+                inventory=inventory,
+                digest=hashlib.sha256(content).hexdigest(),
+                place=str(inventory_path),
+                unreached={
+                    node.name: Unreached(problem) if problem else explain_unreached(outcomes[node.name])
+                    for node in nodes
+                    if problem or not outcomes[node.name].ok
+                },
+                network=scan.result(),
+                keeping=secrets_state,
+                gathered=(ports, *(part.result() for part in gathering)),
+            )
+
+        if secrets_state.problem:  # secrets that others may read are not used, so no login is possible
+            return assemble({}, PortFindings())
+        with open_session(inventory_path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
+            examiner = NodeExaminer(session)
+            outcomes = examiner.examine_nodes(nodes, scan.result)
+            ports = examiner.probe_ports([outcome.value for outcome in outcomes.values() if outcome.value])
+            if node := examiner.dhcp_node:
+                early_evidence = assemble(outcomes, ports)
+                session.watcher.clear_display()
+                show_early(early_evidence)
+                outcomes[node.name] = examiner.add_dhcp_probes(node, outcomes[node.name])
+        return assemble(outcomes, ports)
 
 
-def probe_ports(session: Session, patients: Sequence[ExaminedNode]) -> PortFindings:
-    """Test the ports between the nodes as `up` does. That needs root, and `doctor` does not ask for a password for it."""
-    facts = {examined.node: examined.facts for examined in patients}
-    nodes = [node for node in session.inventory.nodes if node.name in facts]
-    rights = send_quietly(session.pool, nodes, HasRootWithoutPassword(), FACTS_TIMEOUT_S)
-    findings = PortTest(session.pool, session.path, session.inventory).run(
-        {name: facts[name] for name, outcome in rights.items() if outcome.value}
-    )
-    skipped = {
-        examined.node: str(rights[examined.node].failure or "sudo needs a password there")
-        for examined in patients
-        if not rights[examined.node].value and list_active_firewalls(examined)
-    }
-    return replace(findings, untested={**findings.untested, **skipped})
+class NodeExaminer:
+    """Where sudo needs no password, one program on each node answers all questions. Elsewhere the installed software
+    answers what it can, since `doctor` does not ask for a password for the rest."""
 
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._targets = list_probe_targets(session.inventory)
+        self._dhcp_addresses = iter([self._targets.floating])
+        self._gatherers = load_feature_parts("evidence", Gatherer)
+        self._has_root: dict[str, bool] = {}
+        self.dhcp_node: Node | None = None
+        """The node that waits for the DHCP server in the background."""
 
-def examine_nodes(
-    session: Session, nodes: Sequence[Node], wait_for_scan: Callable[[], Network]
-) -> Mapping[str, Outcome[ExaminedNode]]:
-    """Examine the nodes in parallel over SSH, and return the outcomes by node name.
+    def examine_nodes(self, nodes: Sequence[Node], wait_for_scan: Callable[[], Network]) -> dict[str, Outcome[ExaminedNode]]:
+        """Examine the nodes in parallel over SSH, and return the outcomes by node name.
 
-    `wait_for_scan` waits for the network scan that runs meanwhile. If the scan finds nodes at addresses that the inventory
-    lacks, all nodes are examined again, to ask for those addresses by ARP too.
-    """
-    inventory = session.inventory
-    targets = list_probe_targets(inventory)
-    gatherers = load_feature_parts("evidence", Gatherer)
-    dhcp_addresses = iter([targets.floating])
+        `wait_for_scan` waits for the network scan that runs meanwhile. If the scan finds nodes at addresses that the
+        inventory lacks, all nodes are examined again, to ask for those addresses by ARP too.
+        """
+        pool = self._session.pool
+        outcomes = pool.run_on_each(nodes, self._examine_node, FACTS_TIMEOUT_S, "examining")
+        first_targets = self._targets
+        self._targets = list_probe_targets(self._session.inventory, wait_for_scan())
+        if self._targets == first_targets:
+            return outcomes
+        first = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
-    def examine_node(node: Node, shell: Shell) -> ExaminedNode:
+        def examine_again(node: Node, shell: Shell) -> ExaminedNode:
+            return _with_dhcp_probes(self._examine_node(node, shell), first[node.name].signs.wishes)
+
+        reached = [node for node in nodes if node.name in first]
+        return outcomes | pool.run_on_each(reached, examine_again, FACTS_TIMEOUT_S, "examining")
+
+    def probe_ports(self, patients: Sequence[ExaminedNode]) -> PortFindings:
+        """Test the ports between the nodes as `up` does. That needs root."""
+        session = self._session
+        facts = {examined.node: examined.facts for examined in patients if self._has_root[examined.node]}
+        findings = PortTest(session.pool, session.path, session.inventory).run(facts)
+        skipped = (examined.node for examined in patients if examined.node not in facts and list_active_firewalls(examined))
+        return replace(findings, untested={**findings.untested, **dict.fromkeys(skipped, "sudo needs a password there")})
+
+    def add_dhcp_probes(self, node: Node, outcome: Outcome[ExaminedNode]) -> Outcome[ExaminedNode]:
+        if (examined := outcome.value) is None:
+            return outcome
+
+        def collect(_node: Node, shell: Shell) -> ExaminedNode:
+            return _with_dhcp_probes(examined, send(shell, call(collect_dhcp_probes)))
+
+        ended = self._session.pool.run_on_each([node], collect, FACTS_TIMEOUT_S, "waiting for the DHCP server")[node.name]
+        return replace(ended, value=ended.value or examined)
+
+    def _examine_node(self, node: Node, shell: Shell) -> ExaminedNode:
+        self._has_root[node.name] = send(shell, HasRootWithoutPassword())
+        ranged = next(self._dhcp_addresses, ())  # the first reached node asks the DHCP server, for all
+        if self._has_root[node.name] and ranged:
+            send(shell, call(start_dhcp_probes, ranged))
+            self.dhcp_node = node
         asked_s = time.time()
-        # The first reached node asks the DHCP server, for all.
-        examination = ask_for_examination(shell, replace(targets, ranged=next(dhcp_addresses, ())))
+        if self._has_root[node.name]:
+            examination = send(shell, call(examine, QUESTION, self._targets))
+        else:
+            examination = ask_for_examination(shell, replace(self._targets, ranged=ranged))
         examined = replace(build_examined_node(node.name, examination), asked_s=asked_s)
-        return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in gatherers))
+        inventory = self._session.inventory
+        return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in self._gatherers))
 
-    outcomes = session.pool.run_on_each(nodes, examine_node, FACTS_TIMEOUT_S, "examining")
-    first_targets = targets
-    targets = list_probe_targets(inventory, wait_for_scan())
-    if targets == first_targets:
-        return outcomes
-    first_examinations = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
 
-    def examine_again(node: Node, shell: Shell) -> ExaminedNode:
-        """Examine a node a second time, and keep the DHCP offers from its first examination."""
-        examined = examine_node(node, shell)
-        return replace(examined, signs=replace(examined.signs, wishes=first_examinations[node.name].signs.wishes))
-
-    reached = [node for node in nodes if node.name in first_examinations]
-    return outcomes | session.pool.run_on_each(reached, examine_again, FACTS_TIMEOUT_S, "examining")
+def _with_dhcp_probes(examined: ExaminedNode, probes: tuple[DhcpProbe, ...] | None) -> ExaminedNode:
+    return replace(examined, signs=replace(examined.signs, wishes=probes))
 
 
 def ask_for_examination(shell: Shell, targets: ProbeTargets) -> Examination:

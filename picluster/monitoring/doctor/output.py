@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.vitals import Rating
@@ -54,10 +54,11 @@ def format_diagnoses(
     apps: Mapping[str, str] | None = None,
     wrap: Callable[[str], str] = str,
     wrap_command: Callable[[str], str] = str,
+    shown: Container[Diagnosis] = (),
 ) -> Iterator[str]:
-    """`apps` has the app for each name of an app or a service."""
+    """`apps` has the app for each name of an app or a service. Those `shown` before count only in the last line."""
     for verdict, sign in reversed(SIGNS.items()):
-        for diagnosis in diagnoses:
+        for diagnosis in (diagnosis for diagnosis in diagnoses if diagnosis not in shown):
             findings = _group_equal_findings(diagnosis.findings_with(verdict))
             for finding, nodes, other_apps in _group_by_wording(findings, {} if everything else apps or {}):
                 if verdict is Rating.GOOD and not (everything or finding.fix):

@@ -12,7 +12,7 @@ import re
 import stat
 import time
 from collections.abc import Collection, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
@@ -32,7 +32,8 @@ from picluster.monitoring.remote.dhcp import request_dhcp_offers
 from picluster.provision.facts import Facts, FactsQuery, InterfaceFact
 from picluster.provision.remote.agent_status import ask_status
 from picluster.provision.remote.arp import probe_by_arp
-from picluster.provision.remote.facts import collect_facts
+from picluster.provision.remote.facts import collect_facts, list_interfaces
+from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 
 Probe = TypeVar("Probe")
@@ -62,6 +63,19 @@ MOST_FILES = 100_000
 MAX_DATABASES = 5
 SEARCH_TIMEOUT_S = 3.0
 COUNTING_S = 6.0
+_dhcp_probes: list[Future[tuple[DhcpProbe, ...] | None]] = []
+"""From `start_dhcp_probes` until `collect_dhcp_probes`."""
+
+
+def start_dhcp_probes(node: Node, floating: tuple[str, ...]) -> None:
+    """They wait for seconds, in which the node can answer other calls."""
+    _dhcp_probes.append(ThreadPoolExecutor(1).submit(_run_probes, _probe_dhcp(list_interfaces(node), floating)))
+
+
+def collect_dhcp_probes(_node: Node) -> tuple[DhcpProbe, ...] | None:
+    if not _dhcp_probes:
+        raise Failure("the connection was lost during the test of the DHCP server")
+    return _dhcp_probes.pop().result()
 
 
 def examine(node: Node, question: FactsQuery, targets: ProbeTargets) -> Examination:

@@ -76,7 +76,7 @@ def collect_facts(node: Node, question: FactsQuery) -> Facts:
         packages_broken=packages.is_broken,
         reboot_required=node.locate("/run/reboot-required").exists(),
         watchdog=_infer_watchdog_state(node),
-        interfaces=_list_interfaces(node),
+        interfaces=list_interfaces(node),
         agent=agent,
         software=software,
         software_python=software_python,
@@ -182,7 +182,7 @@ def _infer_watchdog_state(node: Node) -> str:
     return state
 
 
-def _list_interfaces(node: Node) -> tuple[InterfaceFact, ...]:
+def list_interfaces(node: Node) -> tuple[InterfaceFact, ...]:
     """Return the facts of all network interfaces except the loopback."""
     try:
         links = json.loads(node.commands.ask("ip", "-json", "address", "show") or "[]")

@@ -2,19 +2,21 @@
 
 import json
 import shlex
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import replace
 
 import pytest
 
 from picluster.cli import inspection
 from picluster.errors import AccessError, ProvisionError
-from picluster.monitoring.commands.doctor_evidence import ask_for_examination, explain_unreached
+from picluster.monitoring.commands.doctor_evidence import ask_for_examination, explain_unreached, gather_cluster_evidence
 from picluster.monitoring.doctor.cluster_checks import check_nodes_reached
-from picluster.monitoring.doctor.evidence import UFW, Evidence, build_examined_node
+from picluster.monitoring.doctor.evidence import UFW, Evidence, Network, SecretsState, build_examined_node
 from picluster.monitoring.doctor.signs import FixedAddress, ProbeTargets
-from picluster.provision.nodes.pool import Outcome
+from picluster.provision.commands.ssh_session import Session
+from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.privileges import EXIT_NO_PERMISSION, INSPECT_EXIT_OFFSET
+from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.remote import OLD_PYTHON
 from tests.controller.shells import ChildShell
 from tests.provision.example_nodes import INVENTORY
@@ -62,6 +64,29 @@ def test_the_installed_software_answers_without_a_call(node, monkeypatch, capsys
         examination = ask_for_examination(shell, replace(TARGETS, shared=("/srv/my files",)))
     assert (examination.signs.fixed, examination.facts.files[UFW].content) == (FIXED, b"ENABLED=no\n")
     assert shell.requests == []
+
+
+@pytest.mark.parametrize("has_root", [True, False])
+def test_all_other_evidence_is_shown_while_the_dhcp_server_is_awaited(node, tmp_path, monkeypatch, has_root):
+    (path := tmp_path / "home.toml").write_text(INVENTORY)
+    shell = ChildShell(node, lambda line, _root: (0 if has_root and "sudo -n true" in line else EXIT_NO_PERMISSION, ()))
+
+    @contextmanager
+    def open_session(path, inventory, watcher):
+        with NodePool(lambda _node: shell, Prompts(watcher)) as pool:
+            yield Session(path, inventory, None, pool, watcher)
+
+    def list_calls():
+        return [request["function"].partition(":")[2] for request in shell.requests]
+
+    module = "picluster.monitoring.commands.doctor_evidence"
+    monkeypatch.setattr(f"{module}.open_session", open_session)
+    monkeypatch.setattr(f"{module}.inspect_secrets", lambda _path: SecretsState("home.secrets"))
+    early = []
+    evidence = gather_cluster_evidence(path, ["pi1"], Network, quiet=True, show_early=lambda _: early.extend(list_calls()))
+    assert (len(evidence.patients), evidence.unreached) == (1, {})
+    assert early == (["start_dhcp_probes", "examine"] if has_root else [])
+    assert list_calls() == ([*early, "collect_dhcp_probes"] if has_root else ["examine"])
 
 
 @pytest.mark.parametrize(
