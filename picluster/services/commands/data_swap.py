@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
@@ -26,7 +25,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.start_stop import report_service_results
 from picluster.services.orders.owned_stop import OwnedStop, Purpose
 from picluster.services.volume_data.incoming_data import CloseVolume, DiscardIncoming, OpenVolume
-from picluster.services.volume_data.remote.kept import Swap, swap_staged_data
+from picluster.services.volume_data.remote.kept import Swap, name_replaced_data, swap_staged_data
 
 
 def swap_data(
@@ -89,11 +88,6 @@ def swap_data(
             *(f"! {note}" for note in outcome.value or ()),
         )
         return report_service_results(stop.end_and_wait(), "start")
-
-
-def name_replaced_data(folders: Sequence[str]) -> str:
-    """Return the name, with the current time, of the folder in a volume that receives the old content of these folders."""
-    return f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
 
 
 @contextmanager

@@ -130,7 +130,8 @@ def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now
     rows = format_table((piece.id, piece.volume, describe_piece(piece, now_s)) for piece in pieces)
     for row, piece in zip(rows, pieces, strict=True):
         yield row
-        yield f"          {piece.place} on {piece.node}"
+        only_path = piece.folders[0] if piece.kind == "replaced" and len(piece.folders) == 1 else ""
+        yield f"          {piece.place}{only_path} on {piece.node}"
     yield from (f"! {warning}" for warning in warnings)
     if pieces:
         yield "To restore one: picluster services kept --restore ID. To delete one: --delete ID"

@@ -12,6 +12,7 @@ from typing import TypeVar
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
+from picluster.services.volume_data.remote.kept import FOLDER_LIST
 
 INCOMING = ".incoming"
 ATTRIBUTES = ("user.*", "trusted.*", "security.capability", "security.NTACL", "system.posix_acl_*")
@@ -101,7 +102,8 @@ class RemoveIfEmpty(VolumeCommand[bool]):
     def command(self) -> str:
         """Return the shell script that removes the folder if it has no file, and prints its name if it remains."""
         folder = shlex.quote(self.folder)
-        remove = f'[ ! -d {folder} ] || [ -n "$(find {folder} ! -type d -print -quit)" ] || rm -r {folder}'
+        first_file = f"find {folder} ! -type d ! -name {FOLDER_LIST} -print -quit"
+        remove = f'[ ! -d {folder} ] || [ -n "$({first_file})" ] || rm -r {folder}'
         return format_volume_script(self.volume.path, remove, f"[ ! -d {folder} ] || echo {folder}")
 
     def read(self, reply: Reply) -> bool:

@@ -17,6 +17,8 @@ from pathlib import Path
 from picluster.volumes.remote.folders import MARK
 
 LONGEST_S = 86_400.0
+FOLDERS_NOTE = "swap"
+"""The content of the marker while some folders are swapped, as opposed to a restore of the whole volume."""
 Run = Callable[..., object]
 """Runs a program, given as words and `most_s`, and raises if that fails."""
 

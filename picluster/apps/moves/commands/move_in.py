@@ -40,14 +40,13 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.requests import call
 from picluster.provision.nodes.shell import Shell
 from picluster.runtime.rules.seed_listing import STORES
-from picluster.services.commands.data_swap import name_replaced_data
 from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.layers.remote.caches import is_cache
 from picluster.services.layers.usage import make_printable
 from picluster.services.links.name_servers import list_name_servers
 from picluster.services.outgoing.folder_filter import find_private_files
 from picluster.services.volume_data.incoming_data import RemoveIfEmpty
-from picluster.services.volume_data.remote.kept import Swap, swap_staged_data
+from picluster.services.volume_data.remote.kept import Swap, name_replaced_data, swap_staged_data
 from picluster.volumes.install.volume_space import COPIES
 
 MOST_NAMED = 10

@@ -6,7 +6,7 @@ Each piece stays on the file system of the data that it was, since a move there 
     UPDATES/VOLUME/NAME              the same for updates of other volumes, as a copy
     PLACE/_set-aside/DATE/VOLUME…    the files of a volume before an edit moved its data; on a disk, at its top
     FOLDER.before-edit               what was in the way of such a move
-    PATH/.replaced-DATE              the folders that `services copy` has replaced; `.replaced-all-DATE`: all of the volume
+    PATH/.replaced-DATE              what `services copy` or `restore PATH` replaced; `.replaced-all-DATE`: all of the volume
 
 `picluster.services.layers.remote.kept_layers` adds the layers of containers.
 A volume that has left the inventory is listed too, where it has stayed.
@@ -17,6 +17,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import field
@@ -47,7 +48,8 @@ UPDATES = "/var/lib/picluster-updates"
 INCOMING = ".incoming"
 REPLACED = ".replaced-"
 RESTORING = ".picluster-restoring"
-OWN_MARKER = "swap"
+FOLDER_LIST = ".picluster-folders"
+"""The file beside replaced data that names its folders, each followed by a NUL. Only those may be put back."""
 MEASURE_S = 120.0
 ROOM_SHARE = 0.9
 KINDS = {"before": "before-update", "update": "failed-update", "rolled": "rolled-back"}
@@ -170,6 +172,11 @@ def stage_kept_layer(
         kept_layers.stage_files(node, piece.layer, incoming, search.layers[piece.volume], folders, directory)
 
 
+def name_replaced_data(folders: Sequence[str]) -> str:
+    """Return the name, with the current time, of the folder in a volume that receives the old content of these folders."""
+    return f"{REPLACED}{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
+
+
 def swap_staged_data(node: Node, who: str, order: Swap) -> list[str]:
     """Returns sentences about the layers of the containers."""
     with lock_node(node, who):
@@ -182,12 +189,16 @@ def swap_in(node: Node, order: Swap) -> list[str]:
     run = node.commands.run
     targets = [locate_in_volume(top, folder) for folder in order.folders]
     marker = top / RESTORING
-    if marker.exists() and marker.read_text() != OWN_MARKER:
+    if marker.exists() and marker.read_text() != swap.FOLDERS_NOTE:
         raise Failure("a restore of its volume is unfinished. Run picluster restore first")
     aside = locate_in_volume(top, order.aside)
     protected = [marker, aside, top / INCOMING, *top.glob(f"{REPLACED}*")]
     replaced_keys = restored_layers.read_layer_keys(top)
-    swap.place_marker(run, marker, OWN_MARKER)
+    if top not in targets:
+        aside.mkdir(exist_ok=True)
+        with locate_in_volume(aside, FOLDER_LIST).open("ab") as file:
+            file.writelines(os.fsencode(f"/{target.relative_to(top)}\0") for target in targets)
+    swap.place_marker(run, marker, swap.FOLDERS_NOTE)
     for number, target in enumerate(targets):
         staged = top / INCOMING / str(number)
         old = aside / target.relative_to(top)
@@ -287,7 +298,11 @@ def _find_kept_folders(node: Node, volume: VolumePlace) -> Iterator[_Piece]:
     for folder in filter(None, volume.folders if is_open else ()):
         candidates += [(path, "in-the-way", [folder], False) for path in top.glob(f"{folder.lstrip('/')}.before-edit*")]
     for path in top.glob(f"{REPLACED}*") if is_open else ():
-        parts = [folder for folder in volume.folders if folder and (path / folder.lstrip("/")).exists()]
+        listing = path / FOLDER_LIST
+        listed = os.fsdecode(listing.read_bytes()).split("\0") if listing.is_file() and not listing.is_symlink() else []
+        parts = [
+            folder for folder in dict.fromkeys(listed or volume.folders) if folder and (path / folder.lstrip("/")).exists()
+        ]
         candidates.append((path, "replaced", [""] if path.name.startswith(f"{REPLACED}all") else parts, True))
     for path, kind, folders, has_layout in candidates:
         if path.is_dir() and path.resolve() == path.parent.resolve() / path.name and _is_within_or_beside(top, path):
