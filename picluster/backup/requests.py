@@ -5,6 +5,7 @@ systemd runs the work there, so it is completed if the connection is lost.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Any, TypeVar
@@ -149,6 +150,9 @@ class RestoreVersion(VersionRequest):
     folder: str | None = None
     any_version: bool = False
     discards_current: bool = False
+    path: str = ""
+    """The only file or folder to restore. 0.10.0 refuses a request with it."""
+    dry_run: bool = False
     then_start: bool = False
     identity: str = ""
     """That of the controller's command, if it has stopped the service already (`picluster.core.stop_owners`)."""
@@ -159,6 +163,10 @@ class RestoreVersion(VersionRequest):
             options.append(f"--from={self.source}")
         if self.folder:
             options.append(f"--to={self.folder}")
+        if self.path:  # systemd would replace a variable in it (man 5 systemd.service, "Command lines")
+            options.append(f"--hex-path={os.fsencode(self.path).hex()}")
+        if self.dry_run:
+            options.append("--dry-run")
         if self.any_version:
             options.append("--any-version")
         if self.discards_current:

@@ -17,12 +17,14 @@ from dataclasses import field, replace
 
 from picluster.backup.job import BackupJob
 from picluster.backup.job_dependencies import JobDependencies
+from picluster.backup.single_path import StoredPath, VolumePath, explain_database, survey_path
 from picluster.backup.versions import Version, VolumeContent
 from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
 from picluster.errors import BackupError, DoesNotFitError, RepositoryFullError
+from picluster.runtime.rules.seed_listing import HEAD_BYTES, is_database_file
 
 BLOCK = 4_096
 ROOM_SHARE = 0.9
@@ -111,6 +113,15 @@ class Restorer:
         if not plan.beside:
             self._require_fit_when_emptied(service, plan, "this version")
         return plan
+
+    def survey_path(self, version: Version, top: str, place: VolumePath) -> StoredPath | None:
+        """Return what the version has at one path of its volume `top`, or None. A link or a database's file is refused."""
+        stored = survey_path(place, top, self._restic.stream_json_lines("ls", version.id))
+        if stored and not stored.is_folder:
+            head = self._restic.read_beginning(version.id, top + place.inside, HEAD_BYTES)
+            if is_database_file(place.seen, head):
+                raise explain_database(place)
+        return stored
 
     def can_back_up_first(self, service: Service, plan: RestorePlan) -> bool:
         """Return whether the repository has room for the present data. The service may run meanwhile.

@@ -1,7 +1,7 @@
 """What each command does with `--dry-run`. A new command needs a row in one of these tables."""
 
 REFUSING = {
-    *("demo", "check", "discover", "edit", "backup", "restore", "rehearse", "status", "watch", "events", "availability"),
+    *("demo", "check", "discover", "edit", "backup", "rehearse", "status", "watch", "events", "availability"),
     *("doctor", "logs", "lights", "identify", "standby", "active", "maintenance", "run", "ssh", "reboot", "shutdown"),
     *("forget-host", "reset", "inventory", "agent", "companion", "executor", "replicator", "notifier", "reload", "docs"),
     *("completion", "simulate", "key", "key rotate", "certificates", "certificates root", "vpn", "vpn add", "vpn remove"),
@@ -46,9 +46,14 @@ ON_RUNNING_PIS = [
     ("drill", "album --yes", "album"),
     ("system-update", "--yes", "pi3"),
 ]
+WITH_A_BACKUP = [
+    ("restore", "album --yes", "Replace the data of album"),
+    ("restore", "album /data/note --yes", "Restore /data/note of album"),
+    ("restore", "album --to /srv/album/photos/extracted", "this would extract"),
+]
 AFTER_AN_EDIT = [("up", "--yes", "album"), ("up", "album --yes", "album"), ("upgrade", "--yes", "pi3")]
 AFTER_A_LOSS = [("services accept", "album --yes", "It is missing all later changes"), ("recover", "--yes", "album")]
-RUNNING = [*AT_THE_DESK, *WITH_A_CARD, *ON_NEW_PIS, *ON_RUNNING_PIS, *AFTER_AN_EDIT, *AFTER_A_LOSS]
+RUNNING = [*AT_THE_DESK, *WITH_A_CARD, *ON_NEW_PIS, *ON_RUNNING_PIS, *WITH_A_BACKUP, *AFTER_AN_EDIT, *AFTER_A_LOSS]
 NOT_COMPARED = {".cache", "known_hosts", "known_hosts.old"}
 
 

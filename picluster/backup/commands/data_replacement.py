@@ -62,6 +62,8 @@ class DataReplacement:
         self._work_locks = ExitStack()
         self._takes_over_stop = False
         self._is_stopped = False
+        self._subject = service.app_name
+        self._retry = f"Run picluster restore {service.app_name}"
         self.layer_notes: list[str] = []
         """Sentences on the restored files outside the containers' mounts."""
         self.was_awaited = False
@@ -91,8 +93,7 @@ class DataReplacement:
                 if self._is_stopped:
                     close_copied_volumes(service)
             if is_half_restored:
-                app = service.app_name
-                fix = f"{app} will not start until a restore has finished. Run picluster restore {app}"
+                fix = f"{service.app_name} will not start until a restore has finished. {self._retry}"
                 raise BackupError(f"{error}. {fix}") from error
             raise
         close_copied_volumes(service)
@@ -102,9 +103,10 @@ class DataReplacement:
         for name in self._stop.end():
             print_progress(f"starting {name}")
             views.append(await_start(self._agent, name, lambda _text: None, lambda _view: None))
-        success_text = f"{service.app_name} was restored to the version from {describe_version(self._version)}"
+        success_text = f"{self._subject} was restored to the version from {describe_version(self._version)}, and"
+        success_text += "" if self._subject == service.app_name else f" {service.app_name}"
         if all(view.name != service.name for view in views):
-            return True, f"✓ {success_text}, and remains stopped."
+            return True, f"✓ {success_text} remains stopped.{undo_note}"
         all_running = all(view.runs_on for view in views)
         state_text = "; ".join(
             [
@@ -112,7 +114,7 @@ class DataReplacement:
                 *(f"{view.name} {describe_place(view)}" for view in views[1:] if not view.runs_on),
             ]
         )
-        return all_running, f"{'✓' if all_running else '✗'} {success_text}, and {state_text}.{undo_note}"
+        return all_running, f"{'✓' if all_running else '✗'} {success_text} {state_text}.{undo_note}"
 
     def _replace_data(self) -> str:
         """Download the version, stop the services, keep the present data, and put the version in its place. If there is
@@ -163,8 +165,7 @@ class DataReplacement:
     def _require_lease(self) -> None:
         """Nodes that have lost contact with this one end the stop, and start the service on their own copy."""
         if not any(self._node.list_local_services([self._service.name]) for _ in self._agent.make_wait(LATE_LEASE_S)):
-            app = self._service.app_name
-            raise BackupError(f"{app} has left {self._node.name} during its restore. Run picluster restore {app} again")
+            raise BackupError(f"{self._service.app_name} has left {self._node.name} during its restore. {self._retry}")
 
     def _read_layer_keys(self) -> dict[str, str]:
         with suppress(OSError):  # damaged data needs its restore most
@@ -188,7 +189,7 @@ class DataReplacement:
         if self._discards_current:
             return False
         data = self._node.data
-        complete_volumes = [volume for volume in self._targets.values() if not data.has_unfinished_restore(volume)]
+        complete_volumes = [volume for volume in self._targets.values() if not data.is_half_restored(volume)]
         return any(data.count_content(volume).files for volume in complete_volumes)
 
     def _stop_users_and_open_volumes(self) -> None:

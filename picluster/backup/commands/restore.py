@@ -3,6 +3,7 @@
     picluster restore wiki                      restore the newest version
     picluster restore wiki --at yesterday       restore yesterday's last version
     picluster restore wiki --id 3fa9c1d2        restore a version that `picluster backup --list` shows
+    picluster restore wiki /data/start.txt      restore one file or folder, by its path in the container
     picluster restore wiki --to /var/tmp/wiki   only extract the files, on the service's node
     picluster restore wiki --from notes         restore a version from before the service was renamed
 
@@ -10,6 +11,7 @@ It asks before it replaces anything. The service keeps running during the downlo
 data is backed up, and it starts with the restored data. Current data that does not fit in the backup is set aside in its
 volume. If the volume is a mirror or lacks room for both copies, the service stops before the download. If the newest backup
 is incomplete or much smaller than earlier ones, choose one with --id.
+With PATH, only that is replaced. What was there is set aside, and `picluster services kept` lists it.
 See docs/guides/backup.md.
 
 Exit code 0: done; 1: the data was restored, but the service is not running; 2: the data was not restored.
@@ -18,6 +20,7 @@ Exit code 0: done; 1: the data was restored, but the service is not running; 2: 
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -35,8 +38,9 @@ from picluster.backup.commands.chosen_version import (
 )
 from picluster.backup.requests import RestoreReport, RestoreVersion
 from picluster.backup.restoring import choose_target_volumes
+from picluster.backup.single_path import locate_path
 from picluster.core.console.command import Command
-from picluster.core.console.options import InvalidValueError, flag, option, repeated
+from picluster.core.console.options import DryRunOption, InvalidValueError, flag, option, repeated, word
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode
 from picluster.errors import BackupError
@@ -58,7 +62,8 @@ def _parse_path_and_volume(argument: str) -> tuple[str, str]:
     return path.rstrip("/"), volume
 
 
-class RestoreOptions(VersionOptions):
+class RestoreOptions(VersionOptions, DryRunOption):
+    path: str | None = word("PATH", default=None, help="restore only this file or folder, as the container sees it")
     to: str | None = option(
         "--to", metavar="DIR", exclusive="current", help="only extract the files into this directory on the node"
     )
@@ -78,6 +83,7 @@ class RestoreOptions(VersionOptions):
     yes: bool = flag("-y", "--yes", help="do not ask for confirmation")
     then_start: bool = flag("--then-start", help="")
     identity: str = option("--identity", default="", metavar="ID", help="")
+    hex_path: bytes = option("--hex-path", default=b"", parse=bytes.fromhex, metavar="HEX", help="")
 
 
 @frozen_dataclass
@@ -92,6 +98,9 @@ class Destination:
     """Whether the service may get data that a later version of it has written."""
     discards_current: bool = False
     """Whether the owner gives up the data that is replaced."""
+    path: str = ""
+    """The only file or folder to restore, as the service sees it."""
+    dry_run: bool = False
 
 
 def run(options: RestoreOptions) -> int:
@@ -99,7 +108,14 @@ def run(options: RestoreOptions) -> int:
     if options.to and not options.to.startswith("/"):
         raise BackupError(f"--to {options.to} is not an absolute path. Use a path such as /var/tmp/{options.service}")
     choice = VersionChoice(options.service, options.at_s, options.id, options.source, options.node, options.also)
-    destination = Destination(options.to, dict(options.into), options.any_version, options.discard_current)
+    path = os.fsdecode(options.hex_path) if options.path is None else options.path
+    if options.path is not None and not path.startswith("/"):
+        raise BackupError(f'"{path}" is not an absolute path. Use the path in the container, such as /data/notes.txt')
+    if path and (options.to or options.discard_current):
+        raise BackupError("--to and --discard-current apply only to all of the data. Omit the option, or the path")
+    destination = Destination(
+        options.to, dict(options.into), options.any_version, options.discard_current, path, options.dry_run
+    )
     if options.here:
         return restore_here(
             choice,
@@ -124,13 +140,14 @@ def restore_over_ssh(
     from picluster.core.console.dialogue import confirm, show_lines, show_message  # noqa: PLC0415  as above
 
     with connect_to_data_nodes(inventory_path, [choice.service], former=True) as data_nodes:
-        choice = choice.resolve_app(data_nodes.inventory)
+        place = locate_path(data_nodes.inventory, choice.service, destination.path) if destination.path else None
+        choice = replace(choice, service=place.service.name if place else choice.service).resolve_app(data_nodes.inventory)
         service = None if destination.folder else find_service_to_restore(data_nodes.inventory, choice.service)
         node_name, version, listings = choose_node_and_version(
             data_nodes, choice, replaces=not destination.folder, anywhere=bool(destination.folder)
         )
         request = RestoreVersion(
-            service.name if service else choice.service,
+            place.service.name if place else service.name if service else choice.service,
             version,
             also=choice.also,
             source=choice.source,
@@ -138,10 +155,15 @@ def restore_over_ssh(
             folder=destination.folder,
             any_version=destination.any_version,
             discards_current=destination.discards_current,
+            path=destination.path,
+            dry_run=destination.dry_run,
         )
-        if service is None:
+        question = build_restore_question(service, version, node_name, destination) if service else ""
+        if place and not yes and not destination.dry_run:  # only the node can look into the backup
+            question = data_nodes.ask_node(replace(request, dry_run=True), node_name).text
+        if service is None or destination.dry_run:
             report = data_nodes.ask_node(request, node_name)
-        elif confirm(build_restore_question(service, version, node_name, destination), yes=yes):
+        elif confirm(question, yes=yes):
             report = restore_on_node(data_nodes, service, node_name, request, listings)
         else:
             show_message("nothing was done")
@@ -252,25 +274,37 @@ def restore_here(
     """
     from picluster.backup.commands.data_replacement import DataReplacement  # noqa: PLC0415  as above
     from picluster.backup.commands.on_node import open_node_backups, print_result  # noqa: PLC0415  the controller needs none of it
+    from picluster.backup.commands.path_replacement import PathReplacement  # noqa: PLC0415  as above
     from picluster.core.console.dialogue import confirm  # noqa: PLC0415  as above
 
     node = open_node_backups(also=choice.also)
     inventory = node.place.inventory
     versions_by_name = node.list_versions_by_name()
-    choice = choice.resolve_app(inventory)
+    place = locate_path(inventory, choice.service, destination.path) if destination.path else None
+    choice = replace(choice, service=place.service.name if place else choice.service).resolve_app(inventory)
     former_names = [name for name in versions_by_name if not filter_backed_up_names(inventory, [name])]
     versions = versions_by_name.get(choice.source or choice.service, ())
     if destination.folder:
-        message = extract_version(node, select_version(versions, choice, former_names), destination.folder)
+        version = select_version(versions, choice, former_names)
+        message = f"this would extract the backup from {describe_version(version)} into {destination.folder} on {node.name}"
+        message = message if destination.dry_run else extract_version(node, version, destination.folder)
         print_result({"well": True, "told": message}, [message], as_json=as_json)
         return 0
     service = find_service_to_restore(inventory, choice.service)
     into = dict(destination.volumes)
-    if not node.list_local_services([service.name]):
+    if not destination.dry_run and not node.list_local_services([service.name]):
         raise BackupError(f"{service.app_name} is not running here, so its data is in use elsewhere. See picluster services")
     version = select_version(versions, choice, former_names, replaces=True)
-    other_version_note = node.stamps.check_restore(service, version, is_agreed=destination.any_version)
-    if not confirm(build_restore_question(service, version, node.name, destination), yes=yes):
+    other_version_note = node.stamps.check_restore(
+        service, version, is_agreed=destination.any_version, path=destination.path
+    )
+    if place:
+        replacement_of_path = PathReplacement(node, service, version, into, identity, place)
+        return replacement_of_path.run(dry_run=destination.dry_run, then_start=then_start, yes=yes, as_json=as_json)
+    question = build_restore_question(service, version, node.name, destination)
+    if destination.dry_run:
+        print_result({"well": True, "told": question}, [question], as_json=as_json)
+    if destination.dry_run or not confirm(question, yes=yes):
         return 0
     with node.data.lock_volumes(service):
         replacement = DataReplacement(node, service, version, into, identity, discards_current=destination.discards_current)

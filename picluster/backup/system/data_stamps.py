@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -90,10 +91,11 @@ class DataStamps:
         ]
         return replace(content, identity=identity, position=position, images=images, earlier_images=older_images)
 
-    def check_restore(self, service: Service, version: Version, *, is_agreed: bool = False) -> str:
+    def check_restore(self, service: Service, version: Version, *, is_agreed: bool = False, path: str = "") -> str:
         """Raise BackupError if a later version of the service than the installed one wrote the backup, unless `is_agreed`.
 
-        Returns a warning, after a space, if this card has never seen the version that wrote it; else an empty string.
+        Returns a warning, after a space, if this card has never seen the version that wrote it; else an empty string. `path`
+        is the only one to restore.
         """
         program = build_admission_program(self._read_installed_version(service), self._node.state_path("stamps"))
         source = Source(
@@ -102,7 +104,8 @@ class DataStamps:
         )
         if admit(program, None, [source], version.id if is_agreed else "").verdict is StartVerdict.LATER:
             problem = f"this backup was written by a newer version of {service.name} than the one installed"
-            override_command = f"picluster restore {service.name} --id {version.short_id} --any-version"
+            subject = shlex.join(filter(None, (service.name, path)))
+            override_command = f"picluster restore {subject} --id {version.short_id} --any-version"
             raise BackupError(
                 f"{problem}. Install that version first with picluster up. To restore it anyway: {override_command}"
             )

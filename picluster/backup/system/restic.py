@@ -14,8 +14,8 @@ import tarfile
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import IO, Any
@@ -116,6 +116,16 @@ class Restic:
         """Run a command of restic, and yield each line of its output as parsed JSON while it runs."""
         with self._start_process(arguments) as output:
             yield from filter(None, map(_parse_json_line, output))
+
+    def read_beginning(self, version: str, path: str, size: int) -> bytes:
+        """Return the first `size` bytes of a file in a version. The rest is not downloaded."""
+
+        def read_pieces() -> Generator[bytes, None, None]:
+            with self._start_process(("dump", version, path)) as output:
+                yield from iter(lambda: output.read(size), b"")
+
+        with closing(read_pieces()) as pieces:
+            return next(pieces, b"")
 
     def restore(self, version: str, target: str, *arguments: str) -> None:
         """Write the files of the version with this ID below `target`, by `restic restore` with these further arguments."""

@@ -237,11 +237,21 @@ class ServiceData:
     def has_unfinished_restore(self, volume: Volume) -> bool:
         return os.path.lexists(f"{volume.path}/{RESTORING_MARKER}")
 
+    def is_half_restored(self, volume: Volume) -> bool:
+        """Return whether its files are those of an unfinished restore. An unfinished swap of some folders has the same
+        marker, but the other files are still the only current data."""
+        marker = Path(volume.path, RESTORING_MARKER)
+        with _translate_write_errors(marker):
+            return os.path.lexists(marker) and not (marker.is_file() and marker.read_bytes() == swap.FOLDERS_NOTE.encode())
+
     def mark_restoring(self, volumes: Iterable[Volume]) -> None:
         """Put the marker of an unfinished restore into these volumes, before anything in them changes."""
         for volume in volumes:
             with _translate_write_errors(volume.path):
-                swap.place_marker(_run, Path(volume.path, RESTORING_MARKER))
+                marker = Path(volume.path, RESTORING_MARKER)
+                if marker.is_file() and not marker.is_symlink():
+                    os.truncate(marker, 0)  # a swap of some folders may have left it, and must not end it any more
+                swap.place_marker(_run, marker)
 
     def unmark_restoring(self, volumes: Iterable[Volume]) -> None:
         """Remove the marker of an unfinished restore from these volumes, when all of them are complete."""
