@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Role
 
 DEFAULT_APP_MEMORY_MB = 200
 """The memory that is assumed for an app that was not measured."""
+LEAST_COPIES = 2
 
 
 @frozen_dataclass
@@ -30,6 +31,18 @@ def rank_nodes(loads: Mapping[str, NodeLoad]) -> list[str]:
     by_space = sorted(loads, key=lambda node: (loads[node].reserved_mb, loads[node].volumes))
     runner = min(by_space, key=lambda node: loads[node].memory_mb, default=None)
     return sorted(by_space, key=lambda node: node != runner)
+
+
+def count_wanted_copies(inventory: Inventory) -> int:
+    """Return how many nodes must have an app's data, so that it survives as many failures as the voters do."""
+    configuration = inventory.configuration
+    return max(LEAST_COPIES, len(configuration.electorate) - configuration.majority + 1)
+
+
+def choose_data_nodes(inventory: Inventory, ranked_nodes: Sequence[str], roomy_nodes: Collection[str]) -> list[str]:
+    """Return the nodes for new data: the first two, and as many of the `roomy_nodes` as add safety."""
+    further_nodes = (node for node in ranked_nodes[LEAST_COPIES:] if node in roomy_nodes)
+    return [*ranked_nodes[:LEAST_COPIES], *further_nodes][: count_wanted_copies(inventory)]
 
 
 def estimate_loads(inventory: Inventory, memory_mb: Mapping[str, int]) -> dict[str, NodeLoad]:

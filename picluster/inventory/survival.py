@@ -98,6 +98,17 @@ def can_survive_node_failure(inventory: Inventory, name: str, services: Sequence
     return not (_find_worst_problem(inventory, name, services) or find_app_needs(inventory, name).doubts)
 
 
+def count_survived_failures(inventory: Inventory, services: Sequence[Service]) -> int:
+    """Return how many Pis may fail, whichever they are, while these services keep a Pi with their data and a majority."""
+    if _find_failover_obstacle(inventory, services):
+        return 0
+    configuration = inventory.configuration
+    counts = [len(list_possible_hosts(inventory, service)) - 1 for service in services]
+    if any(service.address for service in services):
+        counts.append(len(configuration.electorate) - configuration.majority)
+    return min(counts)
+
+
 def find_loss_s(services: Iterable[Service]) -> int:
     """Return how many seconds of their changes these services may lose with their Pi."""
     return max((volume.copy_s for service in services for volume in service.volumes), default=0)

@@ -89,6 +89,12 @@ def _read_keep(section: Table) -> tuple[int, bool]:
     return seconds, text == EVERY_WRITE
 
 
+def parse_size_mb(text: str) -> int:
+    """Return 0 if the text is no size."""
+    match = SIZE.fullmatch(text)
+    return round(float(match[1]) * MEGABYTES[match[2].upper()]) if match else 0
+
+
 def _read_size(section: Table) -> int:
     """Return the volume's size in MB, from `size` or `size_mb`. A missing or invalid size gives the default."""
     text = section.read_string("size", '"20 GB"')
@@ -96,8 +102,7 @@ def _read_size(section: Table) -> int:
         return section.read_integer("size_mb", SMALLEST_MB, LARGEST_MB, DEFAULT_MB)
     if "size_mb" in section:
         section.add("size_mb", "the size is given twice", "Delete either size or size_mb")
-    match = SIZE.fullmatch(text)
-    size_mb = round(float(match[1]) * MEGABYTES[match[2].upper()]) if match else 0
+    size_mb = parse_size_mb(text)
     if SMALLEST_MB <= size_mb <= LARGEST_MB:
         return size_mb
     section.add(

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from picluster.apps.commands.app_notes import describe_notes_of_one_app, find_new_warnings
 from picluster.apps.commands.app_plan import check_answers, plan_app
+from picluster.apps.commands.app_sizes import measure_room_for_copies
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.commands.image_check import ImageCheck
@@ -121,6 +122,8 @@ def _collect_facts(
     project: ComposeProject, inventory: Inventory, path: Path, preset_answers: Mapping[str, str], *, asks: bool
 ) -> AppFacts:
     facts = AppFacts() if "keep" in preset_answers else AppFacts(ssd_nodes=find_ssd_nodes(inventory, path))
+    if "nodes" not in preset_answers:
+        facts = replace(facts, room_bytes=measure_room_for_copies(inventory, path))
     if "shares" in preset_answers:
         return facts
     folders = survey_local_folders([project], path)

@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from picluster.apps.commands.app_sizes import compute_reserved_bytes
+from picluster.apps.commands.app_sizes import compute_reserved_bytes, list_roomy_nodes, measure_room_for_copies
 from picluster.apps.commands.first_backup import add_first_backup
 from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers, settle_sites_address
 from picluster.apps.recipes.commands.catalogue import (
@@ -117,7 +117,10 @@ def add_recipe(
     inventory = load(document.text, str(path))
     refuse_existing(inventory, recipe, str(path))
     secrets = locate_secrets(path)
-    answers = collect_answers(recipe, inventory, secrets, preset_answers, asks=asks)
+    needs_nodes = any(question.kind == NODES and question.name not in preset_answers for question in recipe.questions)
+    is_copied = f"{{{USUAL_KEEP}}}" in recipe.inventory  # the owner's own recipe may have a mirror
+    roomy_nodes = list_roomy_nodes(measure_room_for_copies(inventory, path)) if needs_nodes and is_copied else []
+    answers = collect_answers(recipe, inventory, secrets, preset_answers, asks=asks, roomy_nodes=roomy_nodes)
     usual_keep = _choose_recipe_keep(recipe, answers, inventory, path)
     filled = recipe.fill_in_answers(
         {**collect_recipe_facts(inventory), USUAL_KEEP: usual_keep, **answers}, os.urandom(SALT_BYTES)

@@ -8,10 +8,12 @@ then grows with the number of apps, and not with its square.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import cast
 
 from picluster.apps.commands.app_plan import plan_app
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
@@ -77,6 +79,7 @@ class AppBatch:
         self._firsts: dict[Trait, _Entry] = {}
         self._inventory = load(text, str(path))
         self._loads = estimate_loads(self._inventory, memory_mb)
+        self._planned_bytes = Counter[str]()
         self._addresses: set[str] = set()
         self._secrets: Mapping[Path, str] = {}
         self._has_sites = False
@@ -92,8 +95,13 @@ class AppBatch:
 
         Raises PiclusterError.
         """
+        room_bytes = {node: free_bytes - self._planned_bytes[node] for node, free_bytes in facts.room_bytes.items()}
         facts = replace(
-            facts, nodes=rank_nodes(self._loads)[:2], site_secrets=self._secrets, taken_addresses=frozenset(self._addresses)
+            facts,
+            nodes=rank_nodes(self._loads),
+            room_bytes=room_bytes,
+            site_secrets=self._secrets,
+            taken_addresses=frozenset(self._addresses),
         )
         footprint = _measure_footprint(project, presets["name"], facts, self._path)
         context = self._entries if self._is_exact else self._select_context(footprint)
@@ -105,6 +113,7 @@ class AppBatch:
         if planned.obstacle:
             return planned
         self._add_loads(load(text, str(self._path)) if text != self._text else self._inventory, planned.after)
+        self._planned_bytes.update(dict.fromkeys(cast("list[str]", planned.keys.get("nodes", [])), planned.data_bytes or 0))
         self._addresses |= {str(floating.address) for floating in planned.after.configuration.addresses}
         self._secrets = planned.sites.secrets
         if is_edit:

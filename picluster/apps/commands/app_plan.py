@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Network
@@ -11,7 +11,7 @@ from typing import cast
 
 from picluster.apps.commands.app_notes import describe_local_data, drop_fixed_notes, list_image_notes, list_seed_notes
 from picluster.apps.commands.app_sites import AppSites
-from picluster.apps.commands.app_sizes import propose_mirror_size, warn_of_much_data
+from picluster.apps.commands.app_sizes import list_roomy_nodes, propose_mirror_size, warn_of_much_data
 from picluster.apps.commands.disk_choice import measure_folder
 from picluster.apps.commands.earlier_import import (
     find_earlier_keep,
@@ -42,6 +42,7 @@ from picluster.apps.routes.route import Route
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.core.placement import choose_data_nodes
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import format_relative_path
 from picluster.discovery.system.free_address import find_free_floating_address
@@ -55,7 +56,7 @@ from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.links.calls import describe_links, warn_of_open_links
 from picluster.services.links.peers import get_network
-from picluster.volumes.inventory import EVERY_WRITE
+from picluster.volumes.inventory import EVERY_WRITE, HERE
 
 SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port")
 """The names that `--set` accepts for an app."""
@@ -106,9 +107,12 @@ def plan_app(
     keys: dict[str, object] = {"compose": _make_relative_compose_path(project, path)}
     keys |= {"from": facts.origin} if facts.origin else {}
     address = next((service.address for service in replaced.values() if service.address), "")
-    answers = _propose_address_and_nodes(inventory, imported, presets, facts, folders)
-    keys |= {"address": address} if address else _choose_address_and_nodes(inventory, path, answers, imported, asks=asks)
     data_bytes = folders.data_bytes if facts.origin else _measure_local_data(project, imported, places, facts.folders)
+    roomy = _list_nodes_for_further_copies(imported, presets, facts, data_bytes)
+    answers = _propose_address_and_nodes(inventory, imported, presets, facts, folders, roomy)
+    keys |= (
+        {"address": address} if address else _choose_address_and_nodes(inventory, path, answers, imported, roomy, asks=asks)
+    )
     has_volume = bool(facts.origin) or any(volume.folder not in places for volume in imported.volumes)
     if has_volume or not replaced:  # `up` may find a volume in an image
         nodes = cast("list[str]", keys.setdefault("nodes", _list_nodes_of_address(inventory, address)))
@@ -124,8 +128,9 @@ def plan_app(
     plan = SitePlan(
         path, new_text, routes, facts.machine_address, dict(facts.site_secrets), taken_addresses=facts.taken_addresses
     )
-    fetch_ports = partial(_find_exposed_ports, imported, facts)
-    sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
+    sites = AppSites(
+        name, imported, presets, asks and has_keyboard(), partial(_find_exposed_ports, imported, facts), plan, facts.project
+    )
     without_sites = _load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=any(map(_is_reached, services_named(without_sites, name))))
     notes = [*tool_notes, *sites.list_warnings()]
@@ -259,8 +264,23 @@ def _measure_local_data(
     return None if None in sizes else sum(filter(None, sizes))
 
 
+def _list_nodes_for_further_copies(
+    imported: ConvertedProject, presets: Mapping[str, str], facts: AppFacts, data_bytes: int | None
+) -> list[str]:
+    """A mirror has exactly two nodes, an app with a stick runs on one, and data of unknown size may not fit."""
+    has_stick = any(is_attached_device(device) for service in imported.services for device in service.devices)
+    if has_stick or data_bytes is None or presets.get("keep") in (EVERY_WRITE, HERE):
+        return []
+    return list_roomy_nodes(facts.room_bytes, data_bytes, presets.get("size", ""))
+
+
 def _propose_address_and_nodes(
-    inventory: Inventory, imported: ConvertedProject, preset_answers: Mapping[str, str], facts: AppFacts, folders: FolderPlan
+    inventory: Inventory,
+    imported: ConvertedProject,
+    preset_answers: Mapping[str, str],
+    facts: AppFacts,
+    folders: FolderPlan,
+    roomy_nodes: Collection[str],
 ) -> dict[str, str]:
     """Return the answers for `address` and `nodes` that the owner has given, or that follow from other apps.
 
@@ -275,7 +295,7 @@ def _propose_address_and_nodes(
     if shared_address:
         answers["address"] = shared_address
     elif facts.nodes:
-        answers["nodes"] = " ".join(facts.nodes)
+        answers["nodes"] = " ".join(choose_data_nodes(inventory, facts.nodes, roomy_nodes))
     if folders.node:
         answers["nodes"] = folders.node
     answers |= preset_answers
@@ -309,7 +329,13 @@ def _find_proxy_address(inventory: Inventory, imported: ConvertedProject) -> str
 
 
 def _choose_address_and_nodes(
-    inventory: Inventory, inventory_path: Path, preset_answers: Mapping[str, str], imported: ConvertedProject, *, asks: bool
+    inventory: Inventory,
+    inventory_path: Path,
+    preset_answers: Mapping[str, str],
+    imported: ConvertedProject,
+    roomy_nodes: Collection[str],
+    *,
+    asks: bool,
 ) -> dict[str, object]:
     """Return the app's keys `address` and `nodes`. Those that are not preset are asked for if `asks`, or get defaults.
 
@@ -329,7 +355,8 @@ def _choose_address_and_nodes(
         """Return the preset answer to the question, or else the typed or default one."""
         preset = {name: answer for name, answer in preset_answers.items() if name == question.name}
         recipe = ServiceRecipe("app", "", "", "", (question,), {}, {})
-        return collect_answers(recipe, inventory, locate_secrets(inventory_path), preset, asks=asks)[question.name]
+        secrets = locate_secrets(inventory_path)
+        return collect_answers(recipe, inventory, secrets, preset, asks=asks, roomy_nodes=roomy_nodes)[question.name]
 
     address = (
         preset_answers["address"]

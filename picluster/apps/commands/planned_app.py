@@ -39,6 +39,9 @@ class AppFacts:
     site_secrets: Mapping[Path, str] = field(default_factory=dict, repr=False)
     """The files of users that were planned for the apps before it."""
     nodes: Sequence[str] = ()
+    """The nodes in the order in which they should get the app; empty if the inventory tells that."""
+    room_bytes: Mapping[str, int] = field(default_factory=dict)
+    """The free space of the nodes that may get a third copy of its data."""
     ssd_nodes: frozenset[str] = frozenset()
     read_file: Callable[[str, str], str] | None = None
     """A function that takes a service of the Compose file and a path in its container, and returns the text there."""

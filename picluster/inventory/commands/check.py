@@ -4,26 +4,29 @@ load.
     picluster check                   check the inventory in this folder; no Pi is contacted
     picluster check home --expand     show the sections that the apps in home.toml expand to
 
-The output ends by showing whether each app and service can fail over. Every error is reported
-with its line number and a fix. For all keys, see docs/reference/inventory.md.
+The output ends by showing how many Pis may fail for each app and service, and whether it can fail over.
+Every error is reported with its line number and a fix. For all keys, see docs/reference/inventory.md.
 
 Exit code 0: the inventory is valid; 2: it has errors.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message
 from picluster.core.console.options import flag
 from picluster.core.model.inventory import AUTO, Inventory
 from picluster.core.model.services import RunMode, Service
+from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.apps import apps_of
 from picluster.inventory.commands.app_facts import describe_app
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.commands.region_warnings import require_known_regions
 from picluster.inventory.export import export_inventory_json
 from picluster.inventory.files import InventoryFolder, read_with_warnings
-from picluster.inventory.survival import describe_survival_of_all, list_possible_hosts
+from picluster.inventory.survival import count_survived_failures, describe_survival_of_all, list_possible_hosts
 
 
 class CheckOptions(InventoryWord):
@@ -85,9 +88,20 @@ def describe_inventory(inventory: Inventory, folder: InventoryFolder | None = No
             *lines,
             *(describe_service_placement(inventory, service) for service in inventory.services if not service.app),
             *(line for app in apps_of(inventory) for line in (f"{app}:", *describe_app(inventory, app))),
+            *describe_failure_limits(inventory),
             *describe_survival_of_all(inventory, folder),
         ]
     )
+
+
+def describe_failure_limits(inventory: Inventory) -> Iterator[str]:
+    """Yield a line for each number of failed Pis, with the apps and other services that survive exactly so many."""
+    names_by_count: dict[int, list[str]] = {}
+    for name in dict.fromkeys(service.app_name for service in inventory.services):
+        count = count_survived_failures(inventory, [service for service in inventory.services if service.app_name == name])
+        names_by_count.setdefault(count, []).append(name)
+    for count, names in sorted(names_by_count.items(), reverse=True):
+        yield f"{format_count(count, 'Pi') if count else 'no Pi'} may fail for {join_with_and(names)}"
 
 
 def format_count(number: int, noun: str) -> str:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from picluster.apps.commands.app_batch import AppBatch
 from picluster.apps.commands.app_plan import check_answers
+from picluster.apps.commands.app_sizes import measure_room_for_copies
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.image_check import ImageCheck, ImageFindings
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
@@ -86,6 +87,7 @@ class Survey:
         """Proxies come first, since other apps may have to share their address."""
         self._answers = answers
         self._ssd_nodes = find_ssd_nodes(self.inventory, path)
+        self._room_bytes = measure_room_for_copies(self.inventory, path)
         self._image_check = ImageCheck(self.inventory, path)
         self._routes: Sequence[Route] = ()
         self._machine_address = ""
@@ -158,6 +160,7 @@ class Survey:
                 known_facts = replace(
                     known_facts,
                     ssd_nodes=self._ssd_nodes,
+                    room_bytes=self._room_bytes,
                     list_image_ports=self._image_check.list_exposed_ports,
                     project=project_name,
                     routes=self._routes,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,7 +25,7 @@ from picluster.apps.recipes.recipe import FilledRecipe, ServiceRecipe, append_re
 from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.options import DryRunOption, flag, repeated
 from picluster.core.model.inventory import Inventory
-from picluster.core.placement import estimate_loads, rank_nodes
+from picluster.core.placement import choose_data_nodes, estimate_loads, rank_nodes
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.permissions import is_private, suggest_make_private_command
 from picluster.core.secret_files import decode_password_file
@@ -42,8 +42,6 @@ USUAL_ADDRESS = "web"
 
 
 MOST_TRIES = 5
-COPIES = 2
-"""The number of nodes that are proposed for data."""
 PASSWORD_BYTES = 10
 """The random bytes of a generated password, which make sixteen letters and digits."""
 
@@ -67,14 +65,21 @@ class AnswerOptions(DryRunOption):
 
 
 def collect_answers(
-    recipe: ServiceRecipe, inventory: Inventory, secrets: Path, preset_answers: Mapping[str, str], *, asks: bool
+    recipe: ServiceRecipe,
+    inventory: Inventory,
+    secrets: Path,
+    preset_answers: Mapping[str, str],
+    *,
+    asks: bool,
+    roomy_nodes: Collection[str] = (),
 ) -> Mapping[str, str]:
     """Return the answer to each applicable question of the recipe by name: preset, taken from the inventory, typed, or the
     default.
 
     With `asks`, open questions are asked at the terminal. A password is read from the folder `secrets`, typed or generated.
     Raises PiclusterError if an answer is wrong, or nobody can answer. `preset_answers` are the values of `--set`, whose
-    questions are not asked. One for a password, or for an unknown or inapplicable question, is an error.
+    questions are not asked. One for a password, or for an unknown or inapplicable question, is an error. Only `roomy_nodes`
+    are proposed for a third copy of the data.
     """
     _check_preset_names(recipe, preset_answers, secrets)
     terminal = asks and has_keyboard()
@@ -95,7 +100,7 @@ def collect_answers(
             settled_answer = "".join(_list_chosen_nodes(recipe, preset_answers, NODES)[:1])
         first_nodes = _list_chosen_nodes(recipe, answers, NODE) if question.kind == NODES else []
         detected_adapter = guess_zigbee_adapter(answers.get("stick", "")) if question.kind == ADAPTER else ""
-        proposal = settled_answer or detected_adapter or propose_answer(question, inventory, first_nodes)
+        proposal = settled_answer or detected_adapter or propose_answer(question, inventory, first_nodes, roomy_nodes)
         if terminal and not settled_answer:
             proposal = ask_until_valid(question, proposal, list_member_names(inventory))
         elif problem := question.find_answer_problem(proposal, list_member_names(inventory)):
@@ -135,13 +140,19 @@ def _check_preset_names(recipe: ServiceRecipe, preset_answers: Mapping[str, str]
             raise PiclusterError(f"--set {name}: {problem}. Put it in {secrets / questions[name].secret} (chmod 600)")
 
 
-def propose_answer(question: RecipeQuestion, inventory: Inventory, first_nodes: Sequence[str] = ()) -> str:
-    """Return the default answer to a question, such as a free address or the least loaded nodes; "" if there is none."""
+def propose_answer(
+    question: RecipeQuestion, inventory: Inventory, first_nodes: Sequence[str] = (), roomy_nodes: Collection[str] = ()
+) -> str:
+    """Return the default answer to a question, such as a free address or the least loaded nodes; "" if there is none.
+
+    A service that is tied to `first_nodes` gains nothing from a third copy.
+    """
     if question.kind == FREE_ADDRESS:
         return find_free_floating_address(inventory)
     if question.kind in (NODE, NODES):
         nodes = list(dict.fromkeys((*first_nodes, *rank_nodes(estimate_loads(inventory, {})))))
-        return " ".join(nodes[: 1 if question.kind == NODE else COPIES])
+        nodes = choose_data_nodes(inventory, nodes, () if first_nodes else roomy_nodes)
+        return " ".join(nodes[:1] if question.kind == NODE else nodes)
     if question.kind == ZONE:
         return time_zone() or "UTC"
     return propose_dhcp_range(inventory) if question.kind == RANGE else question.proposal
