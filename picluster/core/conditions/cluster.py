@@ -28,6 +28,7 @@ _latest_result: deque[tuple[ClusterSnapshot, tuple[Condition, ...]]] = deque(max
 """Callers ask many times about one snapshot, and `lru_cache` would hash all of it each time."""
 
 LOST_S = 86_400.0
+ELSEWHERE_CODES = (Code.DATA_ONLY_ON, Code.DATA_ELSEWHERE)
 ONLY_COPY_CONTENTS = {
     OnlyCopyKind.NOT_COPIED.value: "changes that never reached the other Pis",
     OnlyCopyKind.FAILED_UPDATE.value: "what a failed update wrote",
@@ -147,8 +148,9 @@ def _check_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition
     match kind:
         case ConditionKind.NODE_SILENT:
             silence = "does not answer" if node.heard_s is None else f"has been silent for {format_duration(node.heard_s)}"
-            fix = advise_on_lost_node(node, snapshot) or ("Check its power and network cable", "")
-            yield build(f"{name} {silence}{note}", *fix, since_s=node.heard_s)
+            advice, command = advise_on_lost_node(node, snapshot) or ("", "")
+            advice = ". ".join(filter(None, ("Check its power and network cable", advice)))
+            yield build(f"{name} {silence}{note}", advice, command, since_s=node.heard_s)
         case ConditionKind.NODE_CUT_OFF:
             yield build(f"{name} cannot reach a majority{note}", explained=not snapshot.quorum.is_held)
         case ConditionKind.NODE_LEFT:
@@ -214,9 +216,15 @@ def _check_links(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 
 def advise_on_lost_node(node: NodeView, snapshot: ClusterSnapshot) -> tuple[str, str] | None:
-    """Return the advice and its command if the node has been off for a day, and a spare Pi could take its replicas or its
-    vote. Without a majority, no node can be removed."""
-    if not (snapshot.quorum.is_held and _is_off_for_a_day(node, snapshot)):
+    """Return the advice and its command if a spare Pi could take the replicas or the vote of a node that has fallen silent.
+
+    One that was shut down, or never heard, gets a day first. A node cannot be removed without a majority, or while it has
+    the only copy of any data.
+    """
+    has_fallen_silent = node.state is NodeState.SILENT and node.heard_s is not None
+    if not snapshot.quorum.is_held or not (has_fallen_silent or is_off_for_a_day(node, snapshot)):
+        return None
+    if any(_has_only_copy(node.name, service) for service in snapshot.services):
         return None
     well = [one for one in snapshot.nodes if one.role is Role.MEMBER and one.state in (NodeState.READY, NodeState.HOLDER)]
     for_replicas = any(_could_stand_in(one.name, node.name, view, snapshot) for one in well for view in snapshot.services)
@@ -227,7 +235,7 @@ def advise_on_lost_node(node: NodeView, snapshot: ClusterSnapshot) -> tuple[str,
     return f"If it is permanently off, hand its {duties} to the other Pis", f"picluster node remove {node.name} --gone"
 
 
-def _is_off_for_a_day(node: NodeView, snapshot: ClusterSnapshot) -> bool:
+def is_off_for_a_day(node: NodeView, snapshot: ClusterSnapshot) -> bool:
     """Agents that have restarted since then have never heard it. Only for a voter does each heartbeat show that."""
     if node.state not in (NodeState.SILENT, NodeState.LEFT):
         return False
@@ -236,11 +244,21 @@ def _is_off_for_a_day(node: NodeView, snapshot: ClusterSnapshot) -> bool:
     return node.voter and min((one.uptime_s for one in snapshot.nodes if one.uptime_s is not None), default=0.0) >= LOST_S
 
 
+def _has_only_copy(node: str, service: ServiceView) -> bool:
+    reasons = (reason for report in service.nodes for reason in report.reasons)
+    return any(
+        reason.code is Code.NEWEST_DATA_LOST or (reason.code in ELSEWHERE_CODES and reason.value() == node)
+        for reason in reasons
+        if not service.runs_on
+    )
+
+
 def _could_stand_in(spare: str, dead: str, service: ServiceView, snapshot: ClusterSnapshot) -> bool:
     """Tell whether the service lacks its replica on the dead node, and the spare one lacks only a place in its `nodes`."""
     floating = snapshot.find_address(service.address)
     has_one_copy = any(reason.code is Code.ONE_COPY for reason in service.running_reasons)
-    if floating is None or dead not in floating.candidates or not has_one_copy:
+    is_copied = has_one_copy or bool(service.data and service.data.copied)
+    if floating is None or dead not in floating.candidates or not is_copied:
         return False
     if spare not in floating.candidates:
         return bool(service.app)

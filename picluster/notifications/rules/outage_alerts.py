@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator
 
-from picluster.core.conditions.cluster import advise_on_lost_node, list_conditions_of_kind
+from picluster.core.conditions.cluster import advise_on_lost_node, is_off_for_a_day, list_conditions_of_kind
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND
 from picluster.core.conditions.reasons import Code
@@ -82,7 +82,7 @@ def list_lost_nodes(snapshot: ClusterSnapshot, ledger: Ledger) -> Iterator[tuple
     """Yield an alert for each node that a spare one could replace by now, and a name for this outage of it."""
     for node in absent_nodes(snapshot):
         outage = ledger.entry(Topic.NODE.key(node.name))
-        if outage.is_open and (fix := advise_on_lost_node(node, snapshot)):
+        if outage.is_open and is_off_for_a_day(node, snapshot) and (fix := advise_on_lost_node(node, snapshot)):
             title = f"{node.name} has been down for a day"
             yield (
                 Alert(Topic.LOST.key(node.name), title, 0.0, Severity.WARNING, advice=": ".join(fix)),
@@ -184,7 +184,8 @@ class Outages:
         elif excused_s >= PLANNED_S:
             advice = "It was stopped on purpose, or is not set up yet. Start it, or remove it: picluster node remove " + name
         else:
-            advice = "Check its power supply and network cable"
+            replacement = ": ".join(advise_on_lost_node(node, self._snapshot) or ())
+            advice = ". ".join(filter(None, ("Check its power supply and network cable", replacement)))
         fixes = [
             condition.fix
             for condition in down_conditions

@@ -322,6 +322,7 @@ def test_a_dead_voter_is_swapped_and_other_edits_wait(stage):
         story.settle()
         stage.world.cut("pi3")
         story.client.check()
+        assert "picluster node remove pi3 --gone" in " ".join(owner.types("status", codes=(1,)).split())
         story.add_app("shop", "10.77.0.69", "pi3,pi2")
         owner.types("node remove pi3 --yes", codes=(2,))
         owner.types("node remove pi3 --gone --yes")

@@ -1,4 +1,4 @@
-"""After a day without a Pi, the owner is told the command that hands its duties to a spare one."""
+"""When a Pi is dead, the owner is told the command that hands its duties to a spare one."""
 
 from dataclasses import replace
 
@@ -8,9 +8,9 @@ from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import ServiceState
-from picluster.core.model.snapshot import NodeState, NodeView, ServiceNodeView
+from picluster.core.model.snapshot import DataView, NodeState, NodeView, ServiceNodeView
 from tests.notifications.rules.house import House
-from tests.notifications.rules.snapshots import ADDRESS, SILENT, cluster, wiki
+from tests.notifications.rules.snapshots import ADDRESS, LEFT, SILENT, cluster, wiki
 
 DAY_S = 86_400
 COMMAND = "picluster node remove pi2 --gone"
@@ -38,7 +38,13 @@ CASES = {
     "a spare Pi": (cluster(APP, address=OF_APP, pi2=DEAD), "replicas"),
     "a volume of a unit": (cluster(without_data_on_pi3("pi1 and pi2"), pi2=DEAD), "replicas"),
     "the volume was never there": (cluster(without_data_on_pi3("pi1 and pi22"), pi2=DEAD), ""),
-    "less than a day": (cluster(APP, address=OF_APP, pi2={**DEAD, "heard_s": DAY_S - 1}), ""),
+    "it has just died": (cluster(APP, address=OF_APP, pi2=SILENT), "replicas"),
+    "other replicas are left": (
+        cluster(wiki(app="wiki", data=DataView(copied=True)), address=OF_APP, pi2=SILENT),
+        "replicas",
+    ),
+    "it was shut down today": (cluster(APP, address=OF_APP, pi2={**LEFT, "heard_s": DAY_S - 1}), ""),
+    "it has the only copy": (with_spare(cluster(replace(APP, nodes=without_data_on_pi3("pi2").nodes[1:]), pi2=DEAD)), ""),
     "it was shut down": (cluster(APP, address=OF_APP, pi2={**DEAD, "state": NodeState.LEFT}), "replicas"),
     "the others restarted a day ago": (never_heard(DAY_S), "replicas"),
     "one of them just now": (never_heard(60), ""),
@@ -57,7 +63,7 @@ def test_the_command_is_named_only_if_it_would_help(snapshot, duty):
 
 
 @pytest.mark.slow
-def test_each_long_outage_gets_one_message_with_the_command():
+def test_the_first_message_has_the_command_and_so_has_one_reminder():
     def age_by_a_day(snapshot):
         nodes = (
             replace(node, heard_s=node.heard_s + DAY_S) if node.state is NodeState.SILENT and node.heard_s > 60 else node
@@ -74,4 +80,4 @@ def test_each_long_outage_gets_one_message_with_the_command():
         house.run(240)
     titles = [title for title in house.titles if "pi2" in title and "power" not in title]
     assert titles == ["pi2 is down", "pi2 has been down for a day", "pi2 is back"] * 2
-    assert sum(COMMAND in text for text in house.texts) == 2
+    assert sum(COMMAND in text for text in house.texts) == 4
