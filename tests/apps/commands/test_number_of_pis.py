@@ -57,9 +57,9 @@ def test_a_third_pi_is_picked_if_it_adds_safety_and_has_room(add, words, facts, 
 def test_check_states_how_many_pis_may_fail_for_each_app(add):
     add("stacks/wiki", "--set=nodes=pi1,pi2,pi3,pi4,pi5")
     add("mosquitto", "--set=address=192.0.2.9", "--set=nodes=pi1,pi2")
-    inventory = add("dhcp", "--set=address=192.0.2.10", "--set=nodes=pi1", "--set=range=192.0.2.100-192.0.2.200")
+    inventory = add("stacks/wiki", "--set=name=notes", "--set=address=192.0.2.10", "--set=nodes=pi1")
     assert list(describe_failure_limits(inventory)) == [
         "2 Pis may fail for wiki",
         "1 Pi may fail for mosquitto",
-        "no Pi may fail for dhcp",
+        "no Pi may fail for notes",
     ]
