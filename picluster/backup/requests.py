@@ -5,7 +5,6 @@ systemd runs the work there, so it is completed if the connection is lost.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Any, TypeVar
@@ -164,7 +163,7 @@ class RestoreVersion(VersionRequest):
         if self.folder:
             options.append(f"--to={self.folder}")
         if self.path:  # systemd would replace a variable in it (man 5 systemd.service, "Command lines")
-            options.append(f"--hex-path={os.fsencode(self.path).hex()}")
+            options.append(f"--hex-path={self.path.encode(errors='surrogateescape').hex()}")
         if self.dry_run:
             options.append("--dry-run")
         if self.any_version:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from picluster.backup.commands.path_replacement import swap_in_path
 from picluster.backup.commands.restore import RestoreOptions, run
 from picluster.backup.restoring import RestorePlan
 from picluster.backup.single_path import VolumePath, locate_path, survey_path
+from picluster.backup.system.path_swap import swap_in_path
 from picluster.core.console.parser import parse_options
 from picluster.core.model.backup import RESTORING_MARKER
 from picluster.errors import BackupError

@@ -30,6 +30,7 @@ QUESTIONS = {
     "apps/commands/renew_service": [UNDOABLE],
     "apps/moves/commands/address_offer": [NOT_BY_YES],
     "apps/moves/commands/export_app": [UNDOABLE, UNDOABLE],
+    "backup/commands/path_replacement": [UNDOABLE],
     "backup/commands/repair": [NOT_BY_YES],
     "backup/commands/restore": [UNDOABLE, UNDOABLE],
     "controller/cluster/commands/node_add": [UNDOABLE],

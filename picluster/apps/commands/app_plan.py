@@ -128,18 +128,15 @@ def plan_app(
     plan = SitePlan(
         path, new_text, routes, facts.machine_address, dict(facts.site_secrets), taken_addresses=facts.taken_addresses
     )
-    sites = AppSites(
-        name, imported, presets, asks and has_keyboard(), partial(_find_exposed_ports, imported, facts), plan, facts.project
-    )
+    fetch_ports = partial(_find_exposed_ports, imported, facts)
+    sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
     without_sites = _load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=any(map(_is_reached, services_named(without_sites, name))))
     notes = [*tool_notes, *sites.list_warnings()]
     notes += () if facts.origin else describe_local_data(inventory, project, imported, replaced, places)
     notes += (*warn_of_much_data(data_bytes or 0), *list_image_notes(name, imported, is_new=not facts.origin))
     notes += warn_of_late_saving(name, project, imported, facts.read_file)
-    after = load(plan.text, str(path))
-    if conflict := find_app_needs(after, name).conflict:
-        raise PiclusterError(conflict)
+    after = _load_without_conflict(plan.text, path, name)
     notes += (*(() if facts.origin else describe_links(after, name)), *warn_of_open_links(after, name))
     seed_notes = list_seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*drop_fixed_notes(imported.changed, apps_of(after)[name]), *seed_notes))
@@ -394,6 +391,14 @@ def _guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network
     known = (*floating, *(node.address for node in inventory.nodes), presets.get("address"))
     networks = (find_home_network({"subnet": str(inventory.subnet or "") or None}, str(one)) for one in known)
     return next(filter(None, networks), None)
+
+
+def _load_without_conflict(text: str, path: Path, app: str) -> Inventory:
+    """Load the inventory with the new app. Raises PiclusterError if it may not run beside another app."""
+    inventory = load(text, str(path))
+    if conflict := find_app_needs(inventory, app).conflict:
+        raise PiclusterError(conflict)
+    return inventory
 
 
 def _load_with_usable_address(text: str, path: Path, app: str) -> Inventory:

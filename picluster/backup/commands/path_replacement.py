@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -12,7 +10,8 @@ from picluster.backup.commands.data_replacement import DataReplacement
 from picluster.backup.commands.node_agent import read_replicator_state
 from picluster.backup.commands.on_node import NodeBackups, print_progress, print_result
 from picluster.backup.restoring import BLOCK, ROOM_SHARE, RestorePlan
-from picluster.backup.single_path import StoredPath, VolumePath, explain_link
+from picluster.backup.single_path import VolumePath
+from picluster.backup.system.path_swap import check_present_path, swap_in_path
 from picluster.backup.versions import Version
 from picluster.core.conditions.volume_status import advise_on_room
 from picluster.core.console.dialogue import confirm
@@ -20,11 +19,6 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Service
 from picluster.errors import BackupError
-from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import Node
-from picluster.provision.remote.places import locate_in_volume
-from picluster.services.volume_data.remote.kept import INCOMING, Swap, name_replaced_data, swap_in
-from picluster.volumes.remote.swap import LONGEST_S
 
 
 class PathReplacement(DataReplacement):
@@ -99,7 +93,7 @@ class PathReplacement(DataReplacement):
             self._retry = f"Run picluster restore {self._service.app_name}"
             raise BackupError("a restore of all data is unfinished")
         data.check_place(volume)
-        _check_present_path(place, self._stored)
+        check_present_path(place, self._stored)
         if (size := self._stored.bytes + self._stored.files * BLOCK) > data.measure_room(volume.path) * ROOM_SHARE:
             raise BackupError(f"{place.seen} needs {format_size(size)} beside the current data. {advise_on_room(volume)}")
         print_progress(f"fetching {place.seen} from {describe_version(self._version)}")
@@ -111,47 +105,3 @@ class PathReplacement(DataReplacement):
         data.remove(str(download))
         self._require_lease()
         return f" What it replaced is kept: picluster services kept {self._service.app_name}" if self._kept_folder else ""
-
-
-def swap_in_path(place: VolumePath, stored: StoredPath, download: Path) -> str:
-    """Move the path from `download`, which stands for the top of the volume, into the volume. Raises BackupError.
-
-    Returns the folder that has what was there before, or "". Missing folders around it come from the download too, so that
-    they have their owners.
-    """
-    _check_present_path(place, stored)
-    top = Path(place.volume.path)
-    path = Path(place.inside[1:])
-    outermost = next((folder for folder in reversed(path.parents) if not (top / folder).exists()), path)
-    was_present = (top / path).exists()
-    aside = name_replaced_data([place.inside])
-    node = Node()
-    try:
-        incoming = locate_in_volume(top, INCOMING)
-        shutil.rmtree(incoming, ignore_errors=True)
-        incoming.mkdir(mode=0o700)
-        staged = locate_in_volume(download, str(outermost))
-        try:
-            staged.rename(incoming / "0")
-        except OSError:  # it is in another subvolume, with which a copy shares its blocks
-            node.commands.run("cp", "--archive", "--reflink=auto", "-T", str(staged), str(incoming / "0"), most_s=LONGEST_S)
-        swap_in(node, Swap(str(top), place.volume.is_copied, [f"/{outermost}"], aside))
-        if not was_present:
-            shutil.rmtree(top / aside)
-    except (Failure, OSError) as error:
-        shutil.rmtree(top / INCOMING, ignore_errors=True)
-        raise BackupError(f"{place.seen} cannot be replaced: {error}") from error
-    return str(top / aside) if was_present else ""
-
-
-def _check_present_path(place: VolumePath, stored: StoredPath) -> None:
-    top = Path(place.volume.path)
-    path = top / place.inside[1:]
-    parts = [part for part in (path, *path.parents) if top in part.parents]
-    if any(map(os.path.islink, parts)):
-        raise explain_link(place, "now")
-    for part in filter(os.path.exists, parts):
-        is_folder = stored.is_folder or part != path
-        if not (part.is_dir() if is_folder else part.is_file()):
-            kind = "folder" if is_folder else "file"
-            raise BackupError(f"{part.name} is a {kind} in this backup, but is something else now. Rename it first")
