@@ -41,6 +41,8 @@ class Restic(Protocol):
     def stream_json_lines(self, *arguments: str) -> Iterator[Any]:
         """Run a command of restic, and yield each line of its output as parsed JSON while it runs."""
 
+    def read_beginning(self, version: str, path: str, size: int) -> bytes: ...
+
     def restore(self, version: str, target: str, *arguments: str) -> None:
         """Write the files of the version with this ID below `target`, by `restic restore` with these further arguments."""
 
