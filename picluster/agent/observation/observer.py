@@ -31,7 +31,7 @@ from picluster.core.model.messages import Heartbeat
 from picluster.core.model.snapshot import ClusterSnapshot, EventView
 from picluster.errors import PiclusterError
 from picluster.failover.membership.peer_link import PeerLink
-from picluster.failover.wire import Keyring
+from picluster.failover.wire import Keyring, WireFault
 
 SLEEP_NS = 5 * NS_PER_S
 """A turn that is this late counts as sleep."""
@@ -56,6 +56,7 @@ class Gap(enum.Enum):
     OTHER_NETWORK = "This computer is no longer on the Pis' network."
     HAS_SLEPT = "This computer was asleep. Waiting for heartbeats."
     HAS_RETURNED = "This computer is back on the network. Waiting for heartbeats."
+    OTHER_RELEASE = "The Pis have another release of picluster. If theirs is older, run picluster upgrade."
 
 
 class Listening:
@@ -208,6 +209,13 @@ class Observer:
         gap_end_ns = self._listening.gap_end_ns
         return {name: report for name, report in reports.items() if not gap_end_ns or now_ns - report.age_ns > gap_end_ns}
 
+    def _hears_only_another_release(self, reports: Collection[PeerReport]) -> bool:
+        """Tell whether the nodes' heartbeats, or their reports on services, have a format that this release cannot read."""
+        counters = self.messenger.counters
+        heard = [report for report in reports if report.heartbeat]
+        is_readable = any(report.services.reports for report in heard) if self._inventory.services else bool(heard)
+        return bool(counters[WireFault.VERSION] or counters[WireFault.MALFORMED]) and not is_readable
+
     def run_for(self, duration_s: float) -> None:
         """Receive datagrams and send heartbeats for so many seconds, blocking meanwhile."""
         end_s = time.monotonic() + duration_s
@@ -223,6 +231,9 @@ class Observer:
         self._review_listening(now_ns)
         gap = self._listening.gap
         peer_reports = self._last_takeovers.drop_outdated_holds(self._collect_current_reports(now_ns), now_ns)
+        if not gap and self._hears_only_another_release(peer_reports.values()):
+            gap = Gap.OTHER_RELEASE
+            peer_reports = {}
         listened_ns = 0 if gap else now_ns - self._listening.since_ns
         notices = tuple(self.messenger.list_notices(now_ns))
         snapshot = take_snapshot(

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from picluster.core.conditions.judgements import Effect, judge_reasons
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.services import RunMode, ServiceState
-from picluster.core.model.snapshot import ServiceNodeView, ServiceView
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
 
 STATES_BY_RELEVANCE = (
     ServiceState.STARTING,
@@ -23,6 +24,14 @@ def is_well(service: ServiceView) -> bool:
     return bool(service.runs_on) and not (
         service.stopped or needs_care or service.down_sites or list_missing_instances(service)
     )
+
+
+def list_unknown_nodes(service: ServiceView, snapshot: ClusterSnapshot) -> tuple[str, ...]:
+    """Return the nodes on which the service may be running unseen, if it is seen nowhere: containers outlive the executor."""
+    floating = snapshot.find_address(service.address)
+    reports = () if service.runs_on else service.nodes
+    silent_nodes = (report.node for report in reports if report.find_reason(Code.NO_EXECUTOR))
+    return tuple(node for node in silent_nodes if floating is None or node == floating.holder)
 
 
 def list_missing_instances(service: ServiceView) -> list[ServiceNodeView]:

@@ -54,6 +54,7 @@ FIXES = {
     Code.REFILL_UNFINISHED: ("Move it to the node that was interrupted, or run", "picluster restore {whole}"),
     Code.OUTDATED: ("To bring it up to date", UP_COMMAND),
     Code.NO_IMAGE: ("", ""),
+    Code.NO_EXECUTOR: ("To find out why", "picluster doctor"),
     Code.PORTS_LEFT: ("For details", "picluster doctor"),
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.SHARE_SILENT: ("Check that the server is on and connected", ""),

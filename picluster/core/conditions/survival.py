@@ -10,7 +10,7 @@ from picluster.core.conditions.judgements import Effect
 from picluster.core.conditions.link_faults import NOT_SENDING_STATES
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import keeps_majority
-from picluster.core.conditions.workloads import STOPPED, Workload, list_workloads
+from picluster.core.conditions.workloads import STOPPED, UNKNOWN, Workload, list_workloads
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -32,10 +32,10 @@ class Outlook:
 def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     """Judge whether everything would keep running if any one node died. Stopped workloads do not count.
 
-    The word is UNKNOWN for an outdated snapshot or a fault of the observer, and WAIT before the first heartbeats or while a
-    workload changes. It is DOWN without a quorum or with a workload down. It is AT RISK if a death would stop something, or
-    a condition has that effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried. Only what
-    is down now is `Severity.BAD`, and never what could happen.
+    The word is UNKNOWN for an outdated snapshot, a fault of the observer or a silent executor, and WAIT before the first
+    heartbeats or while a workload changes. It is DOWN without a quorum or with a workload down. It is AT RISK if a death
+    would stop something, or a condition has that effect. Otherwise it is SAFE, or READY if the takeover of an app was not
+    tried. Only what is down now is `Severity.BAD`, and never what could happen.
     """
     if snapshot.outdated:
         return Outlook(Severity.BAD, "UNKNOWN", "The agent is not responding. This is the last known state.")
@@ -55,6 +55,8 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     if down_names:
         text = f"{join_with_and(down_names)} {'is' if len(down_names) == 1 else 'are'} down."
         return Outlook(Severity.BAD, "DOWN", text, risk)
+    if unknown_names := [workload.name for workload in enabled_workloads if workload.state == UNKNOWN]:
+        return Outlook(Severity.WARNING, "UNKNOWN", f"The state of {join_with_and(unknown_names)} is unknown.", risk)
     if risk:
         return risk
     if faults := list_conditions_with(snapshot, Effect.AT_RISK):

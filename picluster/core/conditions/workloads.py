@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.conditions.condition import ConditionKind
-from picluster.core.conditions.service_health import STATES_BY_RELEVANCE
+from picluster.core.conditions.service_health import STATES_BY_RELEVANCE, list_unknown_nodes
 from picluster.core.conditions.services import find_service_failure, judge_service_severity
 from picluster.core.conditions.successors import Succession, predict_address_succession, predict_service_succession
 from picluster.core.frozen import frozen_dataclass
@@ -20,6 +20,7 @@ HELD = "held"
 DOWN = "down"
 STOPPED = "stopped"
 WAITING = "waiting"
+UNKNOWN = "unknown"
 
 
 @frozen_dataclass
@@ -109,6 +110,8 @@ def _build_service_workload(snapshot: ClusterSnapshot, service: ServiceView, flo
     has_only_lost_site = service.down_sites and not (condition and condition.severity is Severity.BAD)
     if has_only_lost_site or (floating is not None and holder is None):
         return Workload(name, service, floating, DOWN, Severity.BAD)
+    if not service.down_sites and (unknown_nodes := list_unknown_nodes(service, snapshot)):
+        return Workload(name, service, floating, UNKNOWN, Severity.WARNING, unknown_nodes)
     if condition is not None and (not service.runs_on or (holder in reports and holder not in service.runs_on)):
         affected_nodes = (
             [holder] if holder in reports and condition.kind is not ConditionKind.SERVICE_CHANGING else condition.nodes

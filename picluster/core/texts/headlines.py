@@ -52,8 +52,8 @@ def list_headlines(snapshot: ClusterSnapshot) -> tuple[Outlook, ...]:
     settled = {name: f"now on {move.view.holder}" for name, move in moves.items() if _has_returned(move)}
     moves = {name: move for name, move in moves.items() if name not in settled}
     story = [*causes, *_describe_moves(moves), *_describe_states(settled)]
-    if outlook.severity is Severity.BAD:
-        first = Outlook(Severity.BAD, outlook.word, " ".join([*story, outlook.text]))
+    if outlook.severity is Severity.BAD or outlook.word == "UNKNOWN":
+        first = Outlook(outlook.severity, outlook.word, " ".join([*story, outlook.text]))
         return (first, outlook.risk) if outlook.risk else (first,)
     waiting = {row.name: " on ".join((row.state, *row.nodes[:1])) for row in workloads if not row.is_running}
     if (crashes := _describe_crashes(workloads)) and not (story and waiting):

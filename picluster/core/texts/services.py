@@ -141,6 +141,8 @@ def describe_place(service: ServiceView) -> str:
     if decisive.state in STATE_PHRASES:
         return _join_unique((decisive, *troubled_reports))
     reasons = _join_unique(report for report in service.nodes if report.state is ServiceState.MISSING or report.reasons)
+    if any(report.find_reason(Code.NO_EXECUTOR) for report in service.nodes):
+        return f"is not known to run: {reasons}"
     return f"runs nowhere{f': {reasons}' if reasons else ''}"
 
 

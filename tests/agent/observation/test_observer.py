@@ -24,7 +24,8 @@ from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
 from picluster.core.model.snapshot import NodeState
 from picluster.dashboard.export import render_for_stdout
 from picluster.dashboard.status_text import render_overview
-from picluster.failover.wire import Keyring
+from picluster.failover.wire import Keyring, WireFault
+from picluster.failover.wire.seal import MAGIC, VERSION
 from tests import patience
 from tests.agent.support.workbench import HOMES, KEYRING, MS, SECOND, Beacon, Clock, Datagrams, inventory
 
@@ -111,6 +112,28 @@ def test_a_dead_holder_is_not_shown_again_when_its_successor_loses_its_majority(
 def test_a_wrong_key_is_told_of_as_long_as_somebody_is_missing(keyring: Keyring, told: bool) -> None:
     table = Table(keyring)
     assert any("a different key" in notice for notice in table.observer.snapshot().notices) == told
+
+
+def test_a_cluster_whose_datagrams_have_another_format_is_unknown_and_not_down() -> None:
+    table = Table(STRANGE)
+    table.say()
+    table.pass_by(4 * SECOND)
+    assert judge_survival(table.observer.snapshot()).word == "DOWN"
+    table.datagrams.waiting.append((HOMES["pi1"], MAGIC + bytes([VERSION + 1]) + bytes(100)))
+    table.observer.turn()
+    outlook = judge_survival(snapshot := table.observer.snapshot())
+    assert (outlook.word, "picluster upgrade" in outlook.text, snapshot.is_waiting) == ("UNKNOWN", True, True)
+
+
+@pytest.mark.parametrize(
+    ("services", "is_unknown"), [("", False), ('[services.a]\nunit = "a.service"\naddress = "web"', True)]
+)
+def test_so_is_one_whose_reports_on_services_cannot_be_read(services: str, is_unknown: bool) -> None:
+    table = Table()
+    table.observer.use_inventory(inventory(more=services), KEYRING)
+    table.say(pi1=web(5_000))
+    table.observer.messenger.counters[WireFault.MALFORMED] += 1
+    assert (judge_survival(table.observer.snapshot()).word == "UNKNOWN") is is_unknown
 
 
 def test_who_does_not_belong_here_is_told_of_as_long_as_it_is_sighted() -> None:
