@@ -87,6 +87,18 @@ def sees_all_well(inventory: Inventory, report: AgentReport) -> bool:
     return all_held and report.hears.issuperset(inventory.node_names)
 
 
+def explain_missing_holder(reports: Mapping[str, AgentReport], address: str) -> str:
+    """Say why no holder of the address can be asked, if `judge_cluster_health` has found none."""
+    holders = {report.holders.get(address) for report in reports.values()}
+    if not reports:
+        return f"no agent can be asked for the holder of {address}"
+    if unasked := sorted(holder for holder in holders if holder and holder not in reports):
+        return f"{unasked[0]} holds {address}, but its agent cannot be asked"
+    if any(holders):
+        return f"too few agents confirm the holder of {address}"
+    return f"{address} has no holder, according to the reachable agents"
+
+
 def explain_majority_loss(inventory: Inventory, reports: Mapping[str, AgentReport], missing: Collection[str]) -> str:
     """Return a sentence which says that no majority of the voters is left without the `missing` nodes.
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.agent.clients.health import explain_missing_holder, judge_cluster_health
 from picluster.agent.commands.remote_agent import ask_agent_in_session
 from picluster.controller.cluster.more_nodes import list_further_nodes
 from picluster.core.balance import PlannedMove
@@ -81,10 +82,11 @@ def offer_node(session: Session, address: str, node: str, *, yes: bool) -> bool 
 
 def connect_to_holder(session: Session, name: str) -> Callable[[Mapping[str, str]], dict[str, Any]]:
     """Return a function that sends a request to the agent that holds the floating address `name`. Raises PiclusterError if
-    the address has no holder."""
+    no holder can be asked."""
     cluster = Cluster(session.pool, session.inventory)
-    holder = cluster.fetch_health().holders[name]
+    reports = cluster.fetch_agent_reports()
+    holder = judge_cluster_health(session.inventory, reports).holders[name]
     if holder is None:
         silent = "".join(f"\n  {line}" for line in describe_failures_by_reason(cluster.silent_nodes))
-        raise PiclusterError(f"{name} has no holder, according to the reachable agents{silent}")
+        raise PiclusterError(explain_missing_holder(reports, name) + silent)
     return partial(ask_agent_in_session, session, holder)

@@ -8,6 +8,7 @@ from picluster.agent.clients.health import (
     AgentReport,
     build_agent_report,
     explain_majority_loss,
+    explain_missing_holder,
     judge_cluster_health,
     sees_all_well,
 )
@@ -90,3 +91,18 @@ def test_who_is_starting_or_silent_or_gone_is_not_heard() -> None:
     web = FloatingView("web", "192.0.2.50", (), None)
     cluster = ClusterSnapshot("home", "12:00:00", nodes, (web,), QuorumView((), (), 0))
     assert build_agent_report("pi1", cluster) == AgentReport("pi1", frozenset({"pi1", "pi5"}), {})
+
+
+@pytest.mark.parametrize(
+    ("holders", "text"),
+    [
+        ({"pi2": "pi1", "pi3": "pi1"}, "pi1 holds web, but its agent cannot be asked"),
+        ({"pi1": "pi1"}, "too few agents confirm the holder of web"),
+        ({}, "no agent can be asked for the holder of web"),
+        ({"pi2": "", "pi3": ""}, "web has no holder, according to the reachable agents"),
+    ],
+)
+def test_a_holder_that_cannot_be_asked_is_not_denied(holders: dict[str, str], text: str) -> None:
+    reports = accounts(*(account(node, "pi1 pi2 pi3", holder) for node, holder in holders.items()))
+    assert judge_cluster_health(PIS, reports).holders["web"] is None
+    assert explain_missing_holder(reports, "web") == text
