@@ -11,16 +11,21 @@ import pytest
 from picluster.agent.hosting.local_data import LocalData
 from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
+from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
+from picluster.backup.places import list_backed_up_services
 from picluster.backup.system.node_files import Records
 from picluster.backup.versions import Record
 from picluster.backup.worker import report_backups
+from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.model.messages import DataReport, DataReports, Services
 from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceReport, ServiceState
 from picluster.core.model.snapshot import BackupState
 from picluster.core.model.vitals import CompanionStatus, PartFailure
 from picluster.failover.wire.fragments import split_into_fragments
+from picluster.inventory.loader import load_for_nodes
 from tests.agent.hosting.test_data_handovers import COPIED
 from tests.agent.support.workbench import SECOND, Bench, inventory
+from tests.apps.compose.folder import HOME as COMPOSE_HOME
 
 BACKED_UP = f'{COPIED}[backup]\nto = "pi3"\n'
 INVENTORY = inventory(more=BACKED_UP)
@@ -135,3 +140,18 @@ def test_failed_parts_reach_peers_in_a_cluster_without_services_and_do_not_linge
     assert [node.failed_parts for node in bench.agent.build_snapshot("").nodes] == [failures, failures, ()]
     bench.run(10_000)
     assert [node.failed_parts for node in bench.agent.build_snapshot("").nodes] == [failures, (), ()]
+
+
+def test_an_app_with_a_container_without_mounts_has_the_age_of_its_backup(tmp_path):
+    web = "{image: a, ports: ['80:80'], volumes: ['./data:/data'], depends_on: {migrate: {condition: %s}}}"
+    compose = f"services: {{web: {web % 'service_completed_successfully'}, migrate: {{image: a}}}}"
+    (tmp_path / "wiki.yml").write_text(compose)
+    app = '[apps.wiki]\ncompose = "wiki.yml"\naddress = "192.168.1.61"\n[backup]\nto = "pi3"\n'
+    home = load_for_nodes(COMPOSE_HOME + app, str(tmp_path / "home.toml"))[0]
+    [backed_up] = list_backed_up_services(home, "pi1")
+    assert all(service.volumes for service in home.services)
+    assert len(home.services) == 2
+    reports = {"pi1": PeerReport(None, data=DataReports((replace(backup(60), service=backed_up.name),)))}
+    parts = take_snapshot(home, reports, 1, "").services
+    data = merge_app_parts(parts[0], parts).data
+    assert (data.backup, data.backup_age_s) == (BackupState.FRESH, 60)

@@ -36,7 +36,9 @@ from picluster.core.model.services import (
     pick_last_exit,
 )
 from picluster.core.model.snapshot import (
+    BackupState,
     ClusterSnapshot,
+    DataView,
     EventView,
     FloatingView,
     MoveView,
@@ -49,6 +51,7 @@ from picluster.core.model.snapshot import (
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.failover.ranking import rank_candidates
 from picluster.inventory.app_parts import AppUrls, find_side_parts
+from picluster.inventory.apps import has_own_backup
 
 FAILURES_KEPT_NS = 10 * NS_PER_S
 """A node without services stops sending reports once no part of its companion fails."""
@@ -374,11 +377,22 @@ class _SnapshotBuilder:
         )
         runs_on = view.runs_on
         data = build_data_view(self.inventory, service, data_reports, runs_on, self.absent)
+        if data and not has_own_backup(self.inventory, service):
+            data = self._add_backup_of_app(data, service, runs_on)
         link = self._build_url(service, runs_on)
         written_mb = (report.written_mb_a_day or 0 for node, report in data_reports.items() if node in runs_on)
         data = data and replace(data, written_mb_a_day=max(written_mb, default=0) or None)
         view = replace(view, data=data, link=link)
         return self._add_rehearsals(view, service, reports_by_node) if service.is_rehearsed or service.app else view
+
+    def _add_backup_of_app(self, data: DataView, service: Service, runs_on: Sequence[str]) -> DataView:
+        """No node reports a backup of a container without mounts, since its layer is in those of its app."""
+        parts = (part for part in self.inventory.services if part.app == service.app and part.mounted_volumes)
+        views = (
+            build_data_view(self.inventory, one, self._data_by_service[one.name], runs_on, self.absent) for one in parts
+        )
+        shared = next((view for view in views if view and view.backup is not BackupState.OFF), DataView())
+        return replace(data, backup=shared.backup, backup_age_s=shared.backup_age_s)
 
     def _find_absence(self, service: Service) -> AppMark | None:
         """Return the mark which says that the service's app is not in this cluster now; None if the app may run here."""
