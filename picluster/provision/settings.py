@@ -29,6 +29,23 @@ NO_SUCH_PACKAGES = "no-such-packages"
 """The stamp with the names of packages that apt did not know (`picluster.provision.remote.steps.apt`)."""
 SAME_ZONES = {"Etc/UTC": "UTC", "": "UTC"}
 """A node without /etc/localtime uses UTC (man 5 localtime)."""
+RENAMED_ZONES = {
+    "Africa/Asmera": "Africa/Asmara",
+    "America/Buenos_Aires": "America/Argentina/Buenos_Aires",
+    "America/Godthab": "America/Nuuk",
+    "America/Indianapolis": "America/Indiana/Indianapolis",
+    "Asia/Calcutta": "Asia/Kolkata",
+    "Asia/Katmandu": "Asia/Kathmandu",
+    "Asia/Rangoon": "Asia/Yangon",
+    "Asia/Saigon": "Asia/Ho_Chi_Minh",
+    "Atlantic/Faeroe": "Atlantic/Faroe",
+    "Europe/Kiev": "Europe/Kyiv",
+    "US/Central": "America/Chicago",
+    "US/Eastern": "America/New_York",
+    "US/Mountain": "America/Denver",
+    "US/Pacific": "America/Los_Angeles",
+}
+"""Old names that are still common. Debian 13 has them only in the package tzdata-legacy."""
 
 
 @frozen_dataclass
@@ -119,6 +136,8 @@ class TimeZone:
         if current_zone != SAME_ZONES.get(self.zone, self.zone):
             if "tzdata" in facts.packages and self.zone_file not in facts.files:
                 fix = "Correct [system] time_zone in the inventory; `timedatectl list-timezones` lists the valid names"
+                if present_name := RENAMED_ZONES.get(self.zone):
+                    fix = f'Use its present name in [system]: time_zone = "{present_name}"'
                 raise ProvisionError(f"this system has no time zone {self.zone}. {fix}")
             yield Change(self.part, "time zone", f"is {current_zone}", tuple(self._build_steps(facts)))
 

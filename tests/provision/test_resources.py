@@ -200,6 +200,8 @@ def test_the_time_zone() -> None:
     assert [step.variant for step in only(berlin, older).steps] == ["Write", "MakeLink"]
     with pytest.raises(ProvisionError, match="no time zone Europe/Berlin"):
         list(berlin.plan_changes(Facts(packages={"tzdata": "2026"})))
+    with pytest.raises(ProvisionError, match='time_zone = "Asia/Kolkata"'):
+        list(TimeZone("system", "Asia/Calcutta").plan_changes(Facts(packages={"tzdata": "2026"})))
 
 
 def test_a_locale_is_made_before_it_is_named() -> None:
