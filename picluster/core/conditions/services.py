@@ -85,6 +85,8 @@ SEE_LOG_FIX = ("See its log", "picluster services logs {part}")
 LAYER_FIX = ("If a leftover file is the cause, run picluster up --force-recreate {container}. See its log", SEE_LOG_FIX[1])
 LAYER_SYMPTOMS = (Code.ENDED, Code.KEEPS_CRASHING, Code.CHECK_FAILED, Code.PORT_SILENT)
 """A broken layer may be their cause. A container with a supervisor, such as s6, keeps running without an answer."""
+NODE_FAULTS = (Code.PORT_TAKEN, Code.RUN_FULL, Code.CARD_FULL)
+"""These explain a failed start, so that no layer is suspected."""
 COPY_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY)
 SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL, Code.LAYER_LARGE)
 SEPARATELY_REPORTED_CODES = (*COPY_CODES, *SPACE_CODES, Code.OUTDATED)
@@ -278,6 +280,8 @@ def _build_condition(
 
 def choose_fix(reasons: Sequence[Reason], service: ServiceView) -> tuple[str, str]:
     """Return advice and command for the first reason that has a fix, or else those for reading the service's log."""
+    if any(reason.code in NODE_FAULTS for reason in reasons):
+        reasons = [reason for reason in reasons if reason.code not in (Code.LAYER_SUSPECTED, Code.LAYER_SKIPPED)]
     reason = next((reason for reason in reasons if reason.code in FIXES), None)
     may_be_layer = service.app and any(cause.code in LAYER_SYMPTOMS for cause in reasons)
     advice, command = FIXES[reason.code] if reason else LAYER_FIX if may_be_layer else SEE_LOG_FIX
@@ -449,11 +453,15 @@ def _find_memory_shortages(snapshot: ClusterSnapshot) -> Iterator[MemoryShortage
 def _merge_conditions(parts: Sequence[Condition]) -> Condition:
     """Merge the conditions of an app's parts into one.
 
-    The fix is that of the worst part; among equals, of one that has a reason, since the others may only wait for it.
+    The fix is that of the worst part; among equals, of one that has a reason, since the others may only wait for it. They
+    may also crash without a part that a fault of its node keeps from starting.
     """
-    worst = min(
-        parts, key=lambda part: (part.severity is not BAD, not part.command.startswith(ACCEPT_COMMAND), not part.reasons)
-    )
+
+    def rank(part: Condition) -> tuple[bool, ...]:
+        has_older_copy = part.command.startswith(ACCEPT_COMMAND)
+        return part.severity is not BAD, not has_older_copy, not part.reasons, not part.find_reason(*NODE_FAULTS)
+
+    worst = min(parts, key=rank)
     texts = dict.fromkeys(part.text for part in (worst, *parts) if part is worst or part.reasons or not worst.reasons)
     return replace(
         worst,

@@ -125,9 +125,9 @@ def describe_place(service: ServiceView) -> str:
         kill_reasons = filter(None, (report.find_reason(Code.NEEDED_SIGKILL) for report in service.nodes))
         cause = f"stopped for {describe_owner(service.stopped_for)}" if service.stopped_for else "stopped by hand"
         cause = describe_absence(service.absence) if service.absence else cause
-        return _join_unique(
-            (f"{cause}{f', stopping on {join_with_and(stopping_nodes)}' if stopping_nodes else ''}", *kill_reasons)
-        )
+        if stopping_nodes:  # the processes may be the command's own
+            cause += f", {'with processes' if service.stopped_for else 'stopping'} on {join_with_and(stopping_nodes)}"
+        return _join_unique((cause, *kill_reasons))
     troubled_reports = [node for node in service.nodes if node.state.is_trouble]
     if running_reports:
         shortest_uptime = format_duration(min(report.for_s for report in running_reports))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.services import NODE_FAULTS
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.core.texts.app_rows import name_container
 from picluster.core.texts.services import describe_place
@@ -25,12 +26,13 @@ class FailedStarts:
 
     def report(self, views: Iterable[ServiceView], *, advises: bool = True) -> None:
         """Call this after the result of a start has been printed."""
+        views = list(views)
+        blocked_apps = {view.app for view in views for report in view.nodes if report.find_reason(*NODE_FAULTS)}
         for view in views:
             failures = [report for report in view.nodes if report.state.is_trouble or report.find_reason(Code.ENDS_EARLY)]
             if failures and not view.runs_on and not view.stopped:
                 self._show_lines(view, failures, f"The last lines of {view.name}:")
-                is_fault_of_node = any(report.find_reason(Code.PORT_TAKEN, Code.RUN_FULL) for report in failures)
-                if advises and view.app and not is_fault_of_node:
+                if advises and view.app and view.app not in blocked_apps:
                     self._show(advise_on_repair(view.app, view.name))
 
     def _show_lines(self, view: ServiceView, reports: Sequence[ServiceNodeView], heading: str) -> None:

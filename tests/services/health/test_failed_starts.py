@@ -1,6 +1,7 @@
 """What a start shows of a container that keeps exiting."""
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import replace
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, QuorumView, ServiceNodeView, ServiceView
 from picluster.services.commands.start_stop import control_services
@@ -64,3 +65,11 @@ def test_the_progress_of_up_has_the_last_line_while_the_container_exits():
     last_lines.watch(CRASHING)
     assert last_lines.add_to("waiting").endswith(LINE)
     assert last_lines.add_to("waiting") == "waiting"
+
+
+def test_no_layer_is_suspected_if_another_part_of_the_app_cannot_have_its_port():
+    blocked = replace(view_of(ServiceState.FAILED, make_reason(Code.PORT_TAKEN, "5432/tcp")), name="shop-db")
+    shown = []
+    FailedStarts(fetch_lines, shown.append).report([CRASHING, blocked])
+    assert shown
+    assert "--force-recreate" not in " ".join(shown)
