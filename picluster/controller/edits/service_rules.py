@@ -12,12 +12,15 @@ from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, image_
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
+from picluster.sites.name_report import describe_lost_links
 from picluster.sites.settings import HTTP_PORTS, Sites
 
 
 def judge_services(situation: EditSituation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
     """Yield the notices, stops and refusals for each installed service that the edit removes, renames or changes."""
     replaced = find_replaced_services(situation, successors)
+    lost_links = (text for _, old in situation.list_inventories() for text in describe_lost_links(old, situation.asked))
+    yield from map(Notice, dict.fromkeys(lost_links))
     for old, nodes in situation.installed_services.items():
         new = successors.get(old)
         if new is None or old in replaced:

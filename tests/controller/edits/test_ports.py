@@ -53,3 +53,30 @@ def test_the_plan_names_each_port_that_closes(tmp_path, site):
 def test_an_old_address_without_a_list_gains_no_port(tmp_path, more, added, port, is_refused):
     verdict = judge(tmp_path, ["8080:80"], ["8080:80", port], more, added)[0]
     assert [refusal.code for refusal in verdict.refusals] == [RefusalCode.OPENS_PORTS] * is_refused
+
+
+LOGIN = SITE + 'users = "family"\n'
+
+
+@pytest.mark.parametrize(
+    ("before", "added", "said"),
+    [
+        (
+            "",
+            LOGIN,
+            "wiki.local:8080/ will no longer open wiki. Its new link is https://wiki.home/, which needs",
+        ),
+        (SITE, 'users = "family"\n', "http://wiki.local/ will no longer open wiki.home. Its new link is https://wiki.home/"),
+        (
+            "",
+            LOGIN + "https_only = false\n",
+            ":8080/ will no longer open wiki. Its new link is http://wiki.local/",
+        ),
+        (SITE, 'users = "family"\nhttps_only = false\n', ""),
+        (SITE, "", ""),
+        ("", "", ""),
+    ],
+)
+def test_the_plan_names_each_link_that_a_site_or_a_login_ends(tmp_path, before, added, said):
+    verdict, *_ = judge(tmp_path, ["8080:8080"], ["8080:8080"], before, added)
+    assert [said in notice for notice in verdict.notices if "no longer open" in notice] == [True] * bool(said)
