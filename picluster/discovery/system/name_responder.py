@@ -1,8 +1,8 @@
 """Answers mDNS queries for the names of apps and sites, as `picluster.discovery.name_claims` decides. Linux only.
 
 zeroconf reads and writes the messages. Its own responder is not used, because that would answer another device's probe and
-so take the name from it, and would answer queries from outside the link. This socket is bound to the multicast group, so it
-gets no unicast, and takes none from avahi.
+so take the name from it, and would answer queries from outside the link. These sockets are bound to the multicast groups, so
+they get no unicast, and take none from avahi. IPv6 gets the same records as IPv4, since Android asks there first.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import math
 import random
 import re
 import socket
+import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
@@ -23,7 +24,9 @@ from picluster.core.system.network.own_addresses import OwnInterface, list_own_s
 from picluster.discovery.name_claims import NameClaims
 from picluster.discovery.system.mdns_session import AAAA, IN, QUERY, A
 
-GROUP = ("224.0.0.251", 5353)
+PORT = 5353
+GROUP = "224.0.0.251"
+IPV6_GROUP = "ff02::fb"
 IP_MULTICAST_ALL = 49
 """linux/in.h"""
 LARGEST_MESSAGE = 9_000
@@ -50,8 +53,7 @@ class NameResponder:
         self._labels = re.compile(b"")
         """Finds the few messages that are worth parsing."""
         self._interfaces: Sequence[OwnInterface] = ()
-        self._sources: list[bytes] = []
-        self._socket: socket.socket | None = None
+        self._sockets: list[socket.socket] = []
         self._timer: asyncio.TimerHandle | None = None
 
     def use_names(self, addresses: Mapping[str, str]) -> None:
@@ -76,25 +78,29 @@ class NameResponder:
 
     def _reopen(self) -> None:
         loop = asyncio.get_running_loop()
-        earlier = self._socket
-        self._socket = None
+        earlier = self._sockets
+        self._sockets = []
         try:
-            self._sources = list(_list_sources(self._interfaces, self._addresses.values())) if self._addresses else []
-            if self._sources:
-                self._socket = _open_socket(self._sources)
-                loop.add_reader(self._socket, self._receive, self._socket)
+            for interface in _list_interfaces(self._interfaces, self._addresses.values()) if self._addresses else ():
+                if source := next((address.packed for address in interface.addresses if address.version == 4), None):
+                    self._sockets.append(_open_socket(socket.AF_INET, source))
+                with suppress(OSError):  # IPv6 may be turned off
+                    index = socket.if_nametoindex(interface.name)
+                    self._sockets.append(_open_socket(socket.AF_INET6, struct.pack("=I", index)))
         except OSError as error:
             log.warning("discovery: cannot announce the names of apps and sites: %s", error)
-        if earlier is not None:
-            loop.remove_reader(earlier)
-            earlier.close()
+        for channel in self._sockets:
+            loop.add_reader(channel, self._receive, channel)
+        for channel in earlier:
+            loop.remove_reader(channel)
+            channel.close()
         self._follow_claims()
 
     def _follow_claims(self) -> None:
         """Set the timer, and report a change of the names that other devices have."""
         if self._timer is not None:
             self._timer.cancel()
-        if self._socket is not None and self._claims.due_s < math.inf:
+        if self._sockets and self._claims.due_s < math.inf:
             self._timer = asyncio.get_running_loop().call_at(self._claims.due_s, self._tick)
         if (taken := self._claims.taken_names) != self._reported:
             self._reported = taken
@@ -120,7 +126,7 @@ class NameResponder:
         if not self._labels.search(data) or not (message := DNSIncoming(data)).valid:
             return
         # The records in another query are only what its sender has cached.
-        if sender[1] == GROUP[1] and (message.is_response() or message.is_probe()):
+        if sender[1] == PORT and (message.is_response() or message.is_probe()):
             self._hear_records(message)
         if message.is_query() and not message.is_probe():
             self._answer(channel, message, sender)
@@ -144,7 +150,7 @@ class NameResponder:
         """Answer by multicast, even if unicast is asked for: the client may have two programs at port 5353."""
         asked = {(question.key.removesuffix("."), question.type) for question in query.questions}
         records = {name: address for name, _ in asked if (address := self._claims.find_address(name))}
-        if sender[1] == GROUP[1]:
+        if sender[1] == PORT:
             now_s = asyncio.get_running_loop().time()
             if due := {name: address for name, address in records.items() if self._claims.take_turn(now_s, name)}:
                 self._multicast(_build_response(due))
@@ -159,35 +165,38 @@ class NameResponder:
                 channel.sendto(response.packets()[0], sender)
 
     def _multicast(self, message: DNSOutgoing) -> None:
-        if self._socket is None:
-            return
-        for source in self._sources:
-            with suppress(OSError):  # the interface is gone, and a new session follows
-                self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, source)
+        for channel in self._sockets:
+            with suppress(OSError):  # the interface is gone, and a new session follows; or it has no IPv6 address
                 for packet in message.packets():
-                    self._socket.sendto(packet, GROUP)
+                    channel.sendto(packet, channel.getsockname())
 
 
-def _list_sources(interfaces: Sequence[OwnInterface], addresses: Iterable[str]) -> Iterator[bytes]:
-    """Yield an IPv4 address of each interface in whose network one of these addresses is. Other networks learn no names."""
+def _list_interfaces(interfaces: Sequence[OwnInterface], addresses: Iterable[str]) -> Iterator[OwnInterface]:
+    """Yield each interface in whose network one of these addresses is. Other networks learn no names."""
     wanted = {ip_address(address) for address in addresses}
     for interface in interfaces:
-        own = [address.packed for address in interface.addresses if address.version == 4]
-        if own and any(address in subnet for subnet in list_own_subnets([interface.name]) for address in wanted):
-            yield own[0]
+        if any(address in subnet for subnet in list_own_subnets([interface.name]) for address in wanted):
+            yield interface
 
 
-def _open_socket(sources: Sequence[bytes]) -> socket.socket:
-    channel = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+def _open_socket(family: int, interface: bytes) -> socket.socket:
+    """`interface` is one of its addresses for IPv4, and its index for IPv6. The hop limits are from RFC 6762 section 11."""
+    channel = socket.socket(family, socket.SOCK_DGRAM)
     try:
         channel.setblocking(False)
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        channel.setsockopt(socket.IPPROTO_IP, IP_MULTICAST_ALL, 0)
-        for option in (socket.IP_TTL, socket.IP_MULTICAST_TTL):
-            channel.setsockopt(socket.IPPROTO_IP, option, 255)  # RFC 6762 section 11
-        channel.bind(GROUP)
-        for source in dict.fromkeys(sources):
-            channel.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton(GROUP[0]) + source)
+        if family == socket.AF_INET:
+            channel.setsockopt(socket.IPPROTO_IP, IP_MULTICAST_ALL, 0)
+            for option in (socket.IP_TTL, socket.IP_MULTICAST_TTL):
+                channel.setsockopt(socket.IPPROTO_IP, option, 255)
+            channel.bind((GROUP, PORT))
+            channel.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, interface)
+            channel.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton(GROUP) + interface)
+        else:
+            for option in (socket.IPV6_UNICAST_HOPS, socket.IPV6_MULTICAST_HOPS):
+                channel.setsockopt(socket.IPPROTO_IPV6, option, 255)
+            channel.bind((IPV6_GROUP, PORT, 0, *struct.unpack("=I", interface)))  # this ties it to the interface
+            channel.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, socket.inet_pton(family, IPV6_GROUP) + interface)
     except OSError:
         channel.close()
         raise

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import socket
+import struct
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 from zeroconf import DNSIncoming, DNSOutgoing, DNSQuestion
@@ -116,3 +117,27 @@ def test_only_multicast_in_the_network_of_the_addresses_is_answered_and_garbage_
         assert ask_once("far.local") == {}
         beacon.announce_names({})
         until(lambda: not ask_once("wiki.local"), "it stops")
+
+
+def ask_by_ipv6(name: str, port: int) -> list[str]:
+    """From port 5353, the answer is multicast. From any other, it comes back to that port."""
+    query = DNSOutgoing(0)
+    query.add_question(DNSQuestion(f"{name}.", 1, 1))
+    index = socket.if_nametoindex("eth0")
+    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as channel, suppress(OSError):  # also: it has no address yet
+        channel.bind(("::", port))
+        group = socket.inet_pton(socket.AF_INET6, "ff02::fb") + struct.pack("=I", index)
+        channel.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, group)
+        channel.settimeout(0.4)
+        channel.sendto(query.packets()[0], ("ff02::fb", 5353, 0, index))
+        while not (message := DNSIncoming(channel.recv(9_000))).is_response() or name not in str(message.answers()):
+            pass
+        return [socket.inet_ntoa(record.address) for record in message.answers() if record.type == 1]
+    return []
+
+
+@isolated
+def test_a_query_by_ipv6_gets_the_same_record() -> None:
+    with switch_with_boards() as boards, announcing(boards[PI], {"wiki.local": WIKI}):
+        until(lambda: ask_by_ipv6("wiki.local", 0) == [WIKI], "an ordinary resolver is answered")
+        until(lambda: ask_by_ipv6("wiki.local", 5353) == [WIKI], "the group is answered")
