@@ -254,6 +254,8 @@ def _stack_panels(
     """Draw the panels below each other in at most `height` lines. With `allow_gaps`, blank lines part them if there is
     room."""
     shares, has_gaps = _allocate_heights([panel.heights(snapshot, frame) for panel in panels], height, allow_gaps=allow_gaps)
+    if cards.PANEL in panels and height > AIRY_LINES:
+        _give_apps_half(snapshot, frame, panels, shares)
     stacked_lines: list[Line] = []
     for panel, share in zip(panels, shares, strict=True):
         panel_lines = panel.draw(snapshot, frame, share) if share else []
@@ -261,6 +263,18 @@ def _stack_panels(
             stacked_lines.append(frame.draw_blank_row())
         stacked_lines += panel_lines
     return stacked_lines[:height]
+
+
+def _give_apps_half(snapshot: ClusterSnapshot, frame: Frame, panels: Sequence[Panel], shares: list[int]) -> None:
+    """Lower the nodes' graphs until the apps have as many lines as the nodes, or all that they can use."""
+    apps, pis = panels.index(services.PANEL), panels.index(cards.PANEL)
+    total = shares[apps] + shares[pis]
+    most = services.count_used_lines(snapshot, frame, total)
+    for lower in reversed(cards.measure_cards(snapshot, frame)[1:]):
+        if 0 < lower < shares[pis] and shares[apps] < min(most, shares[pis]):
+            shares[pis] = lower
+            shares[apps] = min(most, total - lower)
+    shares[-1] += total - shares[apps] - shares[pis]
 
 
 def _allocate_heights(

@@ -101,9 +101,11 @@ def test_after_a_failover_only_the_dead_pi_is_red(snapshot, dead, size):
     assert red_words <= set(allowed.split())
 
 
-@pytest.mark.parametrize(("ago_s", "word"), [(5.0, "moved"), (900.0, "at risk")])
-def test_the_large_letters_return_to_the_risk(ago_s, word):
-    drawn = text(draw_screen(three(ago_s=ago_s, pi1=DOWN | {"heard_s": ago_s}), 200, 50, View()))
+@pytest.mark.parametrize(
+    ("ago_s", "is_down", "word"), [(5.0, True, "at risk"), (900.0, True, "at risk"), (5.0, False, "moved")]
+)
+def test_good_news_has_the_large_letters_only_without_a_risk(ago_s, is_down, word):
+    drawn = text(draw_screen(three(ago_s=ago_s, pi1=DOWN | {"heard_s": ago_s} if is_down else {}), 200, 50, View()))
     assert all(line[1:].startswith(row) for line, row in zip(drawn[2:7], draw_large_letters(word, "█", 2), strict=True))
 
 

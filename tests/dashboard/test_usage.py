@@ -79,3 +79,15 @@ def test_graphs_fill_a_large_screen_from_the_start_each_with_its_scale_and_colou
     segments = [segment for line in draw_screen(snapshot, 200, 50, view) for segment in line]
     assert len({style.color for text, style, _ in segments if re.fullmatch(BARS + "{35,}", text)} - {None}) == 4
     assert sum(not line.strip() for line in shown.splitlines()) <= 6
+
+
+@pytest.mark.parametrize("size", [(200, 50), (240, 70), (200, 42)])
+@pytest.mark.parametrize("count", [1, 4, 11])
+def test_apps_get_at_least_as_many_lines_as_pis_in_a_large_window(count, size):
+    addresses = BUSY.addresses[:count]
+    services = tuple(view for view in BUSY.services if view.address in {floating.name for floating in addresses})
+    lines = screen(replace(BUSY, addresses=addresses, services=services), *size, View(past=PAST)).splitlines()
+    apps, top, bottom = (
+        next(n for n, line in enumerate(lines) if line.startswith(f" {word}")) for word in ("services ─", "╭", "╰")
+    )
+    assert top - 1 - apps >= bottom + 1 - top, "\n".join(lines)

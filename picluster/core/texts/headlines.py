@@ -70,6 +70,12 @@ def list_headlines(snapshot: ClusterSnapshot) -> tuple[Outlook, ...]:
     return Outlook(Severity.INFO, "OK", " ".join(sentences)), outlook
 
 
+def find_main_headline(snapshot: ClusterSnapshot) -> Outlook:
+    """Return the headline that is drawn largest. Good news never is while the other one warns."""
+    headlines = list_headlines(snapshot)
+    return next((headline for headline in headlines if headline.severity is not Severity.INFO), headlines[0])
+
+
 def _describe_crashes(workloads: Sequence[Workload]) -> str:
     crashes = {row.name: ending for row in workloads if row.service and (ending := row.service.recent_crash)}
     if len(crashes) > MOST_CRASHES:

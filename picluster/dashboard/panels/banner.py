@@ -7,7 +7,7 @@ from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import STATES
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.headlines import list_headlines
+from picluster.core.texts.headlines import find_main_headline, list_headlines
 
 ROWS = 5
 LETTERS = "a25755 c34443 d65556 e74647 f74644 h55755 i72227 k55655 o75557 r65655 s34216 t72222 u55557 v55552"
@@ -30,11 +30,11 @@ def draw_large_letters(text: str, mark: str, scale: int) -> list[str]:
 
 
 def _choose_headline(snapshot: ClusterSnapshot) -> Outlook:
-    """Good news has the banner for `NEWS_S` after a move. Then the outlook has it, so that a risk is not forgotten."""
-    first, *others = list_headlines(snapshot)
+    """Good news has the banner only for `NEWS_S` after a move. Then the outlook has it."""
+    main = find_main_headline(snapshot)
     is_recent = any(floating.last_move and floating.last_move.ago_s < NEWS_S for floating in snapshot.addresses)
-    is_stale = first.severity is Severity.INFO and not (first.word == "MOVED" and is_recent)
-    return others[0] if others and is_stale else first
+    is_stale = main.severity is Severity.INFO and not (main.word == "MOVED" and is_recent)
+    return list_headlines(snapshot)[-1] if is_stale else main
 
 
 def measure_width(snapshot: ClusterSnapshot) -> int:

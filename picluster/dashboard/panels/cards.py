@@ -202,12 +202,12 @@ def _draw_cards(snapshot: ClusterSnapshot, frame: Frame, graph_height: int) -> l
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     """Return the nodes as the largest cards that fit into `height` lines, or as a table if none do."""
-    sizes = zip(GRAPH_HEIGHTS, _measure_cards(snapshot, frame), strict=True)
+    sizes = zip(GRAPH_HEIGHTS, measure_cards(snapshot, frame), strict=True)
     fitting = [graph_height for graph_height, lines in sizes if 0 < lines <= height]
     return _draw_cards(snapshot, frame, fitting[-1]) if fitting else nodes.PANEL.draw(snapshot, frame, height)
 
 
-def _measure_cards(snapshot: ClusterSnapshot, frame: Frame) -> list[int]:
+def measure_cards(snapshot: ClusterSnapshot, frame: Frame) -> list[int]:
     """Return the lines that the cards take with each of `GRAPH_HEIGHTS`. Taller graphs add the same number each."""
     without, lowest, second = (len(_draw_cards(snapshot, frame, graph_height)) for graph_height in GRAPH_HEIGHTS[:3])
     return [without, *(lowest + (second - lowest) * (graph_height - 1) for graph_height in GRAPH_HEIGHTS[1:])]
@@ -216,7 +216,7 @@ def _measure_cards(snapshot: ClusterSnapshot, frame: Frame) -> list[int]:
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
     """Return the panel's useful heights in lines, from a compact list of nodes up to cards with the tallest graphs."""
     table_heights = nodes.PANEL.heights(snapshot, frame)
-    card_heights = _measure_cards(snapshot, frame)
+    card_heights = measure_cards(snapshot, frame)
     if not card_heights[0]:
         return table_heights
     least, compact, rows = (

@@ -56,18 +56,18 @@ def describe_scale(name: str, measure: Measure[Any], frame: Frame) -> str:
 
 def draw_sparkline(name: str, measure: Measure[Any], frame: Frame, width: int) -> Piece:
     """Return a graph of one line without its scale, exactly `width` cells wide."""
-    return _draw_bars(name, measure, frame, width, 1)[0]
+    return draw_bars(name, measure, frame, width, 1)[0]
 
 
 def draw_graph(name: str, measure: Measure[Any], frame: Frame, width: int, height: int) -> list[list[Piece]]:
     """Return a graph's lines from top to bottom, `width` cells wide with the scale on their right, if that fits."""
     if width < LEAST_GRAPH_CELLS + SCALE_CELLS:
-        return [[bars] for bars in _draw_bars(name, measure, frame, width, height)]
+        return [[bars] for bars in draw_bars(name, measure, frame, width, height)]
     marks = [describe_scale(name, measure, frame)]
     if height > 1:
         marks = [measure.words(find_top(name, measure, frame)), *[""] * (height - 2), f"{measure.low:g}"]
     scale_width = max(SCALE_CELLS, len(marks[0]) + 1)
-    rows = _draw_bars(name, measure, frame, width - scale_width, height)
+    rows = draw_bars(name, measure, frame, width - scale_width, height)
     return [[bars, (frame.fit(f" {mark}", scale_width), QUIET)] for bars, mark in zip(rows, marks, strict=True)]
 
 
@@ -81,7 +81,8 @@ def draw_labelled_graph(
     return [*([(" " * LABEL_CELLS, PLAIN), *row] for row in upper_rows), [*label, *last_row]]
 
 
-def _draw_bars(name: str, measure: Measure[Any], frame: Frame, width: int, height: int) -> list[Piece]:
+def draw_bars(name: str, measure: Measure[Any], frame: Frame, width: int, height: int) -> list[Piece]:
+    """Return a graph's lines from top to bottom without its scale, exactly `width` cells wide."""
     glyphs = frame.glyphs.course
     span = find_top(name, measure, frame) - measure.low
     readings = frame.past.compute_series(name, measure, width)

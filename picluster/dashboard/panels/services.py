@@ -23,7 +23,7 @@ from picluster.core.texts.links import find_link
 from picluster.core.texts.service_data import Cell, describe_backup, describe_copy, describe_fill
 from picluster.core.texts.services import describe_cause, describe_move_time
 from picluster.dashboard.navigation import row_key
-from picluster.dashboard.panels.graphs import describe_scale, draw_sparkline
+from picluster.dashboard.panels.graphs import describe_scale, draw_bars
 from picluster.dashboard.wording import name_service
 
 LEAST_GAP = 2
@@ -227,17 +227,23 @@ def _find_worst_severity(workload: Workload) -> Severity:
     return max(severities, key=list(Severity).index)
 
 
-def _draw_row(workload: Workload, table: _Table, frame: Frame) -> Line:
+def _draw_row(workload: Workload, table: _Table, frame: Frame, height: int) -> list[Line]:
+    """Only the graphs reach below the first of the row's lines."""
     severity = _find_worst_severity(workload)
     style: Style = CHOSEN if frame.chosen == row_key(workload.name) else STRONG
     name = frame.fit(name_service(workload.name), table.name)
     pieces = [(f"{frame.glyphs.mark(severity)} ", STATES[severity]), (name, style)]
+    lower_lines: list[list[Piece]] = [[(" " * (2 + table.name), PLAIN)] for _ in range(height - 1)]
     for column, width in table.columns.items():
         text, style = column.cell(workload)
         pieces.append((" " * table.gap + frame.fit(text, width, column.align), style))
+        for line in lower_lines:
+            line.append((" " * (table.gap + width), PLAIN))
         if column.measure and table.graph:
-            pieces += [(" ", PLAIN), draw_sparkline(workload.name, column.measure, frame, table.graph)]
-    return frame.draw_row(*pieces)
+            graph = draw_bars(workload.name, column.measure, frame, table.graph, height)
+            for line, bars in zip((pieces, *lower_lines), graph, strict=True):
+                line.extend([(" ", PLAIN), bars])
+    return [frame.draw_row(*line) for line in (pieces, *lower_lines)]
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
@@ -253,12 +259,22 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
         room = max(1, room - 1)
     selected_index = next((index for index, row in enumerate(rows) if row_key(row.name) == frame.chosen), 0)
     first = max(0, selected_index + 1 - room)
-    lines += [_draw_row(row, table, frame) for row in rows[first : first + room]]
+    extra_lines = max(0, room - len(rows)) if table.graph else 0
+    for index, row in enumerate(rows[first : first + room]):
+        lines += _draw_row(row, table, frame, 1 + len(range(index, extra_lines, len(rows))))
     if hidden_rows := [*rows[:first], *rows[first + room :]]:
         problem_count = sum(_find_worst_severity(row) is not Severity.INFO for row in hidden_rows)
         text = f"{len(hidden_rows)} more, " + (f"{problem_count} of them with problems" if problem_count else "healthy")
         lines.append(frame.draw_row((f"{frame.glyphs.up_down} {text}", WARNING if problem_count else QUIET)))
     return lines[:height]
+
+
+def count_used_lines(snapshot: ClusterSnapshot, frame: Frame, height: int) -> int:
+    """Return how many of these lines the table fills. Its rows grow only if they have graphs."""
+    rows = [with_link(row, snapshot) for row in list_visible_workloads(snapshot, frame.filter)]
+    if not rows:
+        return 0
+    return height if _lay_out_table(rows, "services", frame).graph else min(height, 1 + len(rows))
 
 
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:

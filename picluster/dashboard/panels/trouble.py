@@ -11,12 +11,12 @@ from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import BARS, GOOD, SEVERITIES, STATES, STRONG
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.texts.headlines import list_headlines
+from picluster.core.texts.headlines import find_main_headline, list_headlines
 from picluster.dashboard.wording import name_services_in
 
 
 def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame, *, is_brief: bool = False) -> list[Line]:
-    """Return the first headline as a coloured bar, and any second one as coloured text below it.
+    """Return the main headline as a coloured bar, and any other one as coloured text.
 
     With `is_brief`, the second is left out if it is good news.
     """
@@ -25,8 +25,8 @@ def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame, *, is_brief: bool
     indent = max(len(headline.word) for headline in headlines) + 3
     room = max(8, frame.inner_width - indent)
     lines = []
-    for headline, styles in zip(headlines, (BARS, STATES), strict=False):
-        style = styles[headline.severity]
+    for headline in headlines:
+        style = (BARS if headline == find_main_headline(snapshot) else STATES)[headline.severity]
         for number, text in enumerate(frame.wrap(name_services_in(headline.text), room)):
             word = frame.fit("" if number else f" {headline.word}", indent)
             lines.append(frame.draw_row((word, style + STRONG), (frame.fit(text, room), style)))

@@ -23,7 +23,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import format_duration, spell_count
 from picluster.core.texts.exits import describe_last_exit
-from picluster.core.texts.headlines import list_headlines
+from picluster.core.texts.headlines import find_main_headline, list_headlines
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
 from picluster.core.texts.services import describe_cause, describe_move_time
 from picluster.core.texts.usage import describe_usage
@@ -135,12 +135,13 @@ def render_agent_error(reporter: str, reason: str) -> Markup:
 
 def _render_outlook(snapshot: ClusterSnapshot) -> Markup:
     """Render the section that has the headlines, and lists all problems."""
-    cluster_outlook, *risks = list_headlines(snapshot)
+    cluster_outlook = find_main_headline(snapshot)
     counts = element("div", element("span", describe_counts(snapshot)), _render_voters(snapshot.quorum), kind="counts")
     verdict = element("div", element("h2", cluster_outlook.word), element("p", cluster_outlook.text), counts, kind="verdict")
     problem_elements = [
-        element("p", element("strong", risk.word), f" {risk.text}", kind=f"problem {SEVERITY_CLASSES[risk.severity]}")
-        for risk in risks
+        element("p", element("strong", other.word), f" {other.text}", kind=f"problem {SEVERITY_CLASSES[other.severity]}")
+        for other in list_headlines(snapshot)
+        if other != cluster_outlook
     ]
     problem_elements += [
         element("p", str(problem), kind=f"problem {SEVERITY_CLASSES[problem.severity]}")

@@ -69,8 +69,9 @@ def test_services_are_told_with_what_happens_next() -> None:
 
 def test_the_page_begins_with_the_trouble() -> None:
     text = " ".join(Reader(site_of(SCENES["house-cut"]).page("/now").text).text.split())
-    assert text.startswith("home 03:12:18 MOVED pi2 is down. home-assistant and mqtt moved to pi1 in 9.3 s.")
-    assert text.index("AT RISK No failover left") < text.index("pi2 has been silent") < text.index("pihole")
+    assert text.startswith("home 03:12:18 AT RISK No failover left")
+    moved = "MOVED pi2 is down. home-assistant and mqtt moved to pi1 in 9.3 s."
+    assert text.index(moved) < text.index("pi2 has been silent") < text.index("pihole")
 
 
 def test_services_are_links_but_only_to_web_pages() -> None:
