@@ -13,7 +13,7 @@ from picluster.apps.commands.first_backup import (
 )
 from picluster.apps.recipes.commands.keep_choice import measure_free_bytes
 from picluster.controller.plan.commands.up_settings import UpSettings
-from picluster.core.console.dialogue import ask_at_terminal, confirm, show_message
+from picluster.core.console.dialogue import ask_at_terminal, ask_for_consent, show_message
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file_without_backup
@@ -59,8 +59,8 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
     `asking` are the nodes on which sudo wanted a password. Returns whether the inventory was changed.
 
     `--yes` does not agree to this, and a run for a part of the cluster cannot bring the answer to all nodes. So nothing is
-    asked in those cases, nor in a dry run, if no member wanted a password, or if `sudo_password` is set. Either answer is
-    written to `path`, and gives True.
+    asked in those cases, nor in a dry run, if no member wanted a password, or if `sudo_password` is set. A yes or a no is
+    written to `path`, and gives True. Enter decides nothing.
     """
     nodes = [node for node in inventory.nodes if node.name in asking and node.role is Role.MEMBER]
     is_partial = settings.limit or settings.only or settings.wait_s
@@ -72,7 +72,11 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
         f"picluster can make sudo passwordless, as on the cards it writes. Anyone who can log in as {user} or read "
         f"{path.with_suffix('.secrets')} then has root access to the Pis. `picluster reset` undoes this."
     )
-    keeps_password = not confirm("Use sudo without a password from now on?", yes=settings.yes)
+    answer = ask_for_consent("Use sudo without a password from now on?").strip()
+    if not answer or answer not in ANSWERS:
+        show_message("sudo keeps its password for now. The next picluster up asks again, until you answer y or n")
+        return False
+    keeps_password = not ANSWERS[answer]
     document = read_document(path)
     editor = TomlEditor(document.text)
     editor.set(("access", "sudo_password"), str(keeps_password).lower())
