@@ -44,7 +44,6 @@ QUESTIONS = {
     "controller/commands/service_password": [NAMED],
     "controller/commands/vpn": [NAMED],
     "controller/plan/commands/plan_consent": [UNDOABLE, UNDOABLE],
-    "controller/plan/commands/sudo_offer": [NOT_BY_YES],
     "controller/recovery/commands/node_actions": [UNDOABLE],
     "monitoring/commands/doctor_report": [UNDOABLE],
     "power/commands/node_actions": [NAMED],
