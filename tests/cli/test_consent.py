@@ -28,7 +28,7 @@ QUESTIONS = {
     "apps/commands/copy_data": [NOT_BY_YES, UNDOABLE],
     "apps/commands/remove_service": [UNDOABLE],
     "apps/commands/renew_service": [UNDOABLE],
-    "apps/moves/commands/address_offer": [NOT_BY_YES],
+    "apps/moves/commands/address_questions": [NOT_BY_YES],
     "apps/moves/commands/export_app": [UNDOABLE, UNDOABLE],
     "backup/commands/path_replacement": [UNDOABLE],
     "backup/commands/repair": [NOT_BY_YES],
