@@ -9,6 +9,7 @@ from picluster.core.conditions.cluster import advise_on_lost_node, is_off_for_a_
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND
 from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.service_health import list_unknown_nodes
 from picluster.core.conditions.services import RECOVER_COMMAND
 from picluster.core.conditions.sites import EVERY_SITE
 from picluster.core.conditions.successors import predict_service_succession
@@ -242,7 +243,9 @@ class Outages:
         runs_on = join_with_and(dict.fromkeys(node for part in parts for node in part.runs_on))
         if idle := self._idle.get(name):
             advice = idle.fix or f"See its log: picluster services logs {idle.services[0]}"
-            return Alert(key, f"{name} is down", self._service_down_delay_s(idle), Severity.BAD, idle.text, advice)
+            is_unknown = all(list_unknown_nodes(part, self._snapshot) and not part.down_sites for part in parts)
+            title = f"The state of {name} is unknown" if is_unknown else f"{name} is down"
+            return Alert(key, title, self._service_down_delay_s(idle), Severity.BAD, idle.text, advice)
         if site := _conditions_by_app(self._snapshot, ConditionKind.SITE_DOWN).get(name):
             urls = [url for part in parts for url in part.down_sites]
             title = "Every site is down" if EVERY_SITE in urls else f"{name} is down"

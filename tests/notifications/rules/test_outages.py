@@ -335,3 +335,11 @@ def test_a_successor_that_lacks_an_update_is_told_only_when_a_trial_would_be_ove
     assert house.titles == []
     house.run(320)
     assert house.titles == ["No failover for assistant"]
+
+
+def test_an_app_behind_a_silent_executor_is_not_called_down():
+    house = House()
+    holder = house.pis[house.holder]
+    holder.state, holder.note = ServiceState.MISSING, "no executor answers on this node"
+    house.run(60)
+    assert house.titles == ["The state of assistant is unknown"]
