@@ -27,7 +27,7 @@ def is_well(service: ServiceView) -> bool:
 
 
 def list_unknown_nodes(service: ServiceView, snapshot: ClusterSnapshot) -> tuple[str, ...]:
-    """Return the nodes on which the service may be running unseen, if it is seen nowhere: containers outlive the executor."""
+    """Return the nodes on which the service may run unseen, if it is seen nowhere: containers outlive the executor."""
     floating = snapshot.find_address(service.address)
     reports = () if service.runs_on else service.nodes
     silent_nodes = (report.node for report in reports if report.find_reason(Code.NO_EXECUTOR))
