@@ -172,6 +172,9 @@ class NodeConnector:
             show_message(f"{node} is a new host. Its host key is {fingerprint}")
             return True
         answer = self.prompts.ask(question, secret=False).strip().lower()
+        if not answer:  # Enter trusts no key, but is rarely meant to give the node up
+            question = f"A login needs a trusted key. Type y to trust {node}, all for all new nodes, or n. [y/N] "
+            answer = self.prompts.ask(question, secret=False).strip().lower()
         self._trusts_all = answer in {"a", "all"}
         return self._trusts_all or answer in {"y", "yes"}
 
