@@ -15,7 +15,7 @@ from picluster.agent.daemon import Agent
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.core.frozen import replace
 from picluster.core.interfaces import Callers
-from picluster.core.model.events import LAST_SECONDS, Event, EventKind, LoggedEvent, Severity
+from picluster.core.model.events import LAST_SECONDS, SEEN, Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.requests import Answer, Request, answer_request_line, encode_answer_line
 from picluster.core.stop_owners import LOCKS_FOLDER_NAME, name_command_lock
@@ -255,7 +255,8 @@ def _convert_to_event(request: Request) -> Event:
             text = f"{volume} continued on another node without the latest changes from this one; {whereabouts}"
             return Event(EventKind.DATA_KEPT, Severity.WARNING, text, reason=reason)
         case requests.UpdateEnded(undone=True):
-            return Event(EventKind.UPDATE_UNDONE, Severity.WARNING, request.text, service=request.service)
+            reason = SEEN if request.is_seen else ""
+            return Event(EventKind.UPDATE_UNDONE, Severity.WARNING, request.text, reason=reason, service=request.service)
         case requests.UpdateEnded():
             return Event(EventKind.UPDATED, Severity.INFO, request.text, service=request.service)
         case requests.LowSpace(text):

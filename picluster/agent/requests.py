@@ -188,6 +188,8 @@ class UpdateEnded(Request, do="update-ended"):
     service: str
     text: str
     undone: bool = False
+    is_seen: bool = False
+    """Whether the owner is told at the terminal."""
 
 
 class VolumeUse(Request, do="volume-use"):

@@ -570,6 +570,7 @@ def _build_service_node_view(
         last_exit=report.last_exit and replace(report.last_exit, service=report.service, node=node),
         cpu_percent=usage.cpu_percent if usage else None,
         memory_mb=usage.memory_mb if usage else None,
+        version=report.digest,
     )
 
 

@@ -166,25 +166,27 @@ class UpRun:
         return self._builds.review(builds, inventory, facts, BuildScope(edited, lost, settings.rebuilds, arriving))
 
     def _build_images(self, planned: PlannedRound, limit: Sequence[str]) -> PlannedRound | None:
-        """Build what the confirmed plan needs, and return the plan with the real images. Returns None if that has to be
-        confirmed anew, as when an image declares volumes."""
-        if not self._builds.outdated:
-            return planned
-        from picluster.services.builds.commands.build_run import BuildRun  # noqa: PLC0415  most runs build nothing
-
+        """Build what the confirmed plan needs, let an earlier trial end, and return the plan with the real images. Returns
+        None if that has to be confirmed anew, as when an image declares volumes."""
         shown = planned.survey.plan
-        self._session.watcher.clear_display()
-        run = BuildRun(self._session, self._images, is_quiet=self._settings.json)
-        needed = self._builds.list_needed(shown)
-        (run.build_what_is_possible if self._settings.is_recovery else run.build_and_pin)(needed)
-        self._settings = replace(self._settings, rebuilds=False)
+        if self._builds.outdated:
+            from picluster.services.builds.commands.build_run import BuildRun  # noqa: PLC0415  most runs build nothing
+
+            self._session.watcher.clear_display()
+            run = BuildRun(self._session, self._images, is_quiet=self._settings.json)
+            needed = self._builds.list_needed(shown)
+            (run.build_what_is_possible if self._settings.is_recovery else run.build_and_pin)(needed)
+            self._settings = replace(self._settings, rebuilds=False)
+        has_waited = planned.up.await_open_updates(planned.survey)
+        if not (self._builds.outdated or has_waited):
+            return planned
         real = self._plan(*self._read_inventory(), limit)
         is_same = (real.inventory, real.content) == (planned.inventory, planned.content)
         plan = real.survey.plan
         is_same = is_same and (plan.refusals, plan.reverted_services) == (shown.refusals, shown.reverted_services)
         if is_same or self._settings.is_recovery:
             return real
-        self._output.show_message("the plan has changed during the build")
+        self._output.show_message("the plan has changed meanwhile")
         return None
 
     def _plan_with_chosen_images(self, limit: Sequence[str]) -> PlannedRound:

@@ -52,7 +52,7 @@ class ChangeApplier:
         outcomes: dict[str, Outcome[StepCounts]] = {}
         agents = {name: facts.agent for name, facts in survey.facts.items()}
         for wave in group_into_epoch_waves(parallel_nodes, agents, self._inventory.configuration):
-            outcomes |= self._pool.run_on_each(wave, self._make_apply_task(at_once, survey), STEPS_S, "applying")
+            outcomes |= self._pool.run_on_each(wave, self.make_apply_task(at_once, survey), STEPS_S, "applying")
         rolling_names = [name for name, changes in later.items() if changes and (name not in outcomes or outcomes[name].ok)]
         return outcomes | self._apply_one_by_one(survey, {name: later[name] for name in rolling_names}, outcomes)
 
@@ -73,12 +73,12 @@ class ChangeApplier:
         nodes = [get_node(self._inventory, name) for name in changes if name not in outcomes]
         if nodes:
             keeping_agent = [name for name, node_changes in changes.items() if not any(map(stops_the_agent, node_changes))]
-            task = self._add_wait_for_services(changes, self._make_apply_task(changes, survey))
+            task = self._add_wait_for_services(changes, self.make_apply_task(changes, survey))
             rolled = self._cluster.run_one_by_one(nodes, task, STEPS_S, "restarting", keeping_agent)
             outcomes |= {name: merge_outcomes(earlier_outcomes.get(name), outcome) for name, outcome in rolled.items()}
         return outcomes
 
-    def _make_apply_task(
+    def make_apply_task(
         self, changes: Mapping[str, Sequence[Change]], survey: Survey
     ) -> Callable[[Node, Shell], StepCounts]:
         """Return a task for the pool that applies to a node its entry of `changes`."""

@@ -122,6 +122,9 @@ class ClusterProvisioner:
         results = self._prepare_nodes(survey)
         ready = [name for name, result in results.items() if result.state is not State.FAILED]
         deployed = self._update_apps(survey, ready)
+        for name, reason in (pair for ending in deployed.endings for pair in ending.unprepared.items()):
+            results[name] = replace(results[name], state=State.FAILED, text=reason, awaits_reboot=False)
+            ready.remove(name)
         unfinished = self._end_edit(deployed, ready)
         results |= self._check_changes(survey, deployed, {name: results[name] for name in ready})
         if with_reboots:
@@ -134,6 +137,12 @@ class ClusterProvisioner:
         failed = [name for ending in deployed.endings if ending.failure for name in ending.names]
         report = add_update_results(report, deployed.endings, folders.report(failed) if folders and ready else None)
         return replace(report, took_s=time.monotonic() - self._began_s)
+
+    def await_open_updates(self, survey: Survey) -> bool:
+        """Let the nodes finish an earlier update before the plan changes them. Tell whether it has to be made again."""
+        if self._updates is None or not any(plan.steps for plan in survey.plan.nodes):
+            return False
+        return self._updates.context.rollout.await_open_updates(survey.facts)
 
     def await_answers(self, services: Sequence[Service], informant: str) -> list[str]:
         """Wait until these services answer, as the node `informant` sees it. Return why any does not."""
@@ -161,8 +170,15 @@ class ClusterProvisioner:
     def _prepare_nodes(self, survey: Survey) -> dict[str, NodeReport]:
         """Apply all changes that do not wait for the update of an app, and return the report of each node."""
         results = {plan.node: build_initial_report(plan, survey.took_s.get(plan.node, 0.0)) for plan in survey.plan.nodes}
-        preparation = Plan(tuple(map(survey.deployment.plan_preparation, survey.plan.nodes)))
-        outcomes = self._applier.apply(replace(survey, plan=preparation))
+        postponed = {plan.node: survey.deployment.find_postponed_images(plan) for plan in survey.plan.nodes}
+        if self._updates and any(postponed.values()):
+            task = self._applier.make_apply_task(postponed, survey)
+            self._updates.context.rollout.preparations = {node: task for node, changes in postponed.items() if changes}
+        plans = (
+            replace(plan, changes=tuple(change for change in plan.changes if change not in postponed[plan.node]))
+            for plan in map(survey.deployment.plan_preparation, survey.plan.nodes)
+        )
+        outcomes = self._applier.apply(replace(survey, plan=Plan(tuple(plans))))
         return results | {name: add_apply_outcome(results[name], outcome) for name, outcome in outcomes.items()}
 
     def _update_apps(self, survey: Survey, ready: Collection[str]) -> DeploymentResult:

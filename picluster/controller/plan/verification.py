@@ -22,7 +22,7 @@ from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.model.vitals import CompanionStatus
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.app_table import AppRow, build_app_row
-from picluster.core.texts.links import find_app_link
+from picluster.core.texts.links import find_app_address
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ControlError
 from picluster.lights.boards import wiring_of
@@ -334,15 +334,6 @@ def find_silent_addresses(inventory: Inventory, holders: Mapping[str, Node], rea
 
 def describe_app_addresses(snapshot: ClusterSnapshot, services: Sequence[Service], updated: Sequence[str]) -> Iterator[str]:
     """Yield a line for each app of the `updated` services that clients can reach. The reverse proxy is no such app."""
-    addresses = {floating.name: floating.address for floating in snapshot.addresses}
     for app in dict.fromkeys(service.app_name for service in services if service.name in updated and not service.answers_at):
-        parts = (service for service in services if service.app_name == app and service.address in addresses)
-        open_ports = (
-            _join_port(addresses[part.address or ""], port.number) for part in parts for port in part.ports if not port.at
-        )
-        if address := find_app_link(snapshot, app) or next(open_ports, ""):
+        if address := find_app_address(snapshot, services, app):
             yield f"{app} is at {address}"
-
-
-def _join_port(address: str, port: int) -> str:
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"

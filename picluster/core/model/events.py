@@ -8,6 +8,8 @@ from picluster.core.frozen import frozen_dataclass
 
 LAST_SECONDS = "last-seconds"
 """The reason of `DATA_KEPT` for the changes since the last copy, which `keep` allows a power cut to cost."""
+SEEN = "seen"
+"""The reason of `UPDATE_UNDONE` if the owner was told at the terminal."""
 AFTER_KILL = "after-kill"
 """The reason of `SERVICE_UP` for a service that a late lease has killed, and that no other node has taken over."""
 PAUSED = "paused"

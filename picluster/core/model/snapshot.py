@@ -206,6 +206,8 @@ class ServiceNodeView(ReportWithNote):
     cpu_percent: float | None = None
     """100 is one core. None: it does not run there, or the node does not report it."""
     memory_mb: int | None = None
+    version: str = ""
+    """The `digest` of the `ServiceReport`. It is equal on nodes that have the same version installed."""
 
     def __str__(self) -> str:
         """Describe the state for people, such as `failed on pi1: …` or `pi2 has no /dev/ttyUSB0`."""

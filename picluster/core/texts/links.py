@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from picluster.core.conditions.app_parts import merge_app_parts
 from picluster.core.local_names import LocalName
+from picluster.core.model.services import Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 
 
@@ -18,6 +19,15 @@ def find_app_link(snapshot: ClusterSnapshot, app: str) -> str:
     """Return the URL that opens the app or lone service of this name, or an empty string if it has no known page."""
     parts = [view for view in snapshot.services if view.app_name == app]
     return find_link(snapshot, merge_app_parts(parts[0], parts)) if parts else ""
+
+
+def find_app_address(snapshot: ClusterSnapshot, services: Sequence[Service], app: str) -> str:
+    """Return the app's URL, or else its address with its first open port, or an empty string. The reverse proxy has none."""
+    addresses = {floating.name: floating.address for floating in snapshot.addresses}
+    parts = [service for service in services if service.app_name == app and not service.answers_at]
+    ports = ((addresses.get(part.address or ""), port.number) for part in parts for port in part.ports if not port.at)
+    places = (f"[{address}]:{port}" if ":" in address else f"{address}:{port}" for address, port in ports if address)
+    return find_app_link(snapshot, app) or next(places, "") if parts else ""
 
 
 def find_status_link(names: Sequence[LocalName]) -> str:

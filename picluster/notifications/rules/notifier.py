@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from picluster.core.conditions.services import ABSENT_STATES
 from picluster.core.frozen import frozen_dataclass, replace
-from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, EventKind, Severity
+from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, SEEN, EventKind, Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
@@ -78,7 +78,7 @@ POWER = Topic.POWER.key()
 
 def is_incident(kind: EventKind, reason: str) -> bool:
     """Return whether an event of a kind in `INCIDENTS` deserves a message to the owner, given its reason."""
-    return reason == AFTER_KILL if kind is EventKind.SERVICE_UP else reason != LAST_SECONDS
+    return reason == AFTER_KILL if kind is EventKind.SERVICE_UP else reason not in (LAST_SECONDS, SEEN)
 
 
 class Withdrawals:

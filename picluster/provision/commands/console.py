@@ -74,10 +74,19 @@ class QuietWatcher:
 
 
 class InterruptReporter(QuietWatcher):
-    """Reports unfinished nodes after Ctrl-C."""
+    """Shows notes, and reports unfinished nodes after Ctrl-C."""
+
+    def handle_progress(self, progress: Progress) -> None:
+        super().handle_progress(progress)
+        if progress.kind is ProgressKind.NOTE:
+            self.clear_display()
+            show_message(progress.text)
 
     def report_interruption(self, unfinished: Sequence[str]) -> None:
         """Tell the user that Ctrl-C has interrupted the work, and how far each unfinished node got."""
+        if farewell := next((row.farewell for row in self.ledger.rows.values() if row.farewell), ""):
+            show_message(f"\n{farewell}")
+            return
         show_message("\ninterrupted; all connections are closed. Completed steps are kept; run the command again to resume")
         for line in self.ledger.describe_unfinished(unfinished):
             show_message(line)

@@ -81,7 +81,7 @@ def _ask_software(shell: Shell, request: SoftwareRequest[Value], on_line: Report
     the way that needs no sudo password."""
     if request.only_reads() and (reply := _ask_without_password(shell, request, on_line)):
         return request.read(reply)
-    output = _OutputParser(on_line, on_progress)
+    output = _OutputParser(on_line, on_progress, request.take_event)
     command = f"{shlex.join((*request.program, *request.arguments()))} 2>&1"
     code = shell.run(command, output.parse_line, root=True, timeout_s=request.timeout_s)
     return request.read(_build_reply(code, output))
@@ -183,7 +183,10 @@ class LockingShell:
 class _OutputParser:
     """Sorts a program's lines into progress, text, and a JSON object of one or many lines."""
 
-    def __init__(self, on_line: Report, on_progress: Report) -> None:
+    def __init__(
+        self, on_line: Report, on_progress: Report, take_event: Callable[[Answer], bool] = lambda _message: False
+    ) -> None:
+        self._take_event = take_event
         self._on_line = on_line
         self._on_progress = on_progress
         self.result: dict[str, Any] | None = None
@@ -200,10 +203,10 @@ class _OutputParser:
             if may_end_object:
                 message = json.loads("\n".join(self.unfinished) or line)
                 self.unfinished = []
-                if "say" in message:
-                    self._on_progress(message["say"])
-                else:
+                if "say" not in message:
                     self.result = message
+                elif not ("event" in message and self._take_event(message)):
+                    self._on_progress(message["say"])
                 return
         if not is_multiline_json:
             if line.strip():

@@ -16,6 +16,8 @@ class ProgressKind(enum.Enum):
     """A step waits; the text is the reason, such as the process that holds dpkg's lock."""
     OUTPUT = "output"
     """A line of a command's output."""
+    NOTE = "note"
+    """Lines that stay on the screen."""
     ENDED = "ended"
     """The node's work is complete."""
     FAILED = "failed"
@@ -33,3 +35,7 @@ class Progress:
     """The number of completed steps."""
     of: int = 0
     """The total number of steps, or 0 if they are not counted."""
+    lasts_s: float = 0.0
+    """How long the stage takes, if that is known."""
+    farewell: str = ""
+    """What Ctrl-C says during this stage, if the nodes finish the work by themselves."""

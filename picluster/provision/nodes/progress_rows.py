@@ -9,6 +9,8 @@ It is drawn below the terminal's earlier output, and removed at the end, when th
 
 from __future__ import annotations
 
+import math
+
 from rich.console import Console
 
 from picluster.core.console.canvas import Frame, Line, Piece
@@ -48,6 +50,8 @@ def _render_row(row: ProgressRow, frame: Frame, name_width: int, now_s: float, *
     used_width = 2 + name_width + 2 + sum(len(text) for text, _ in bar)
     width = max(0, frame.inner_width - used_width - TIME_CELLS)
     activity, note = _describe_activity(row)
+    if row.due_s > now_s:
+        note = f"{math.ceil(row.due_s - now_s)} s left"
     status_text = f"{activity}  {note}" if note and activity else activity or note
     if row.kind is ProgressKind.FAILED:
         style = BAD

@@ -23,6 +23,9 @@ class ProgressRow:
     of: int = 0
     kind: ProgressKind = ProgressKind.STAGE
     ended_s: float | None = None
+    due_s: float = 0.0
+    """When the present stage ends, or 0."""
+    farewell: str = ""
 
     @property
     def is_running(self) -> bool:
@@ -44,10 +47,12 @@ class ProgressTable:
     def record(self, progress: Progress) -> None:
         """Messages of nodes without a row are ignored."""
         row = self.rows.get(progress.node)
-        if row is None:
-            return  # another node, which was only asked for its state
+        if row is None or progress.kind is ProgressKind.NOTE:
+            return  # as for another node, which was only asked for its state
         row.kind = progress.kind
         row.ended_s = None
+        row.due_s = progress.lasts_s and self.now_s() + progress.lasts_s
+        row.farewell = progress.farewell
         match progress.kind:
             case ProgressKind.OUTPUT | ProgressKind.WAIT:
                 row.note = progress.text

@@ -95,6 +95,10 @@ class SoftwareRequest(NodeRequest[Value]):
     def arguments(self) -> tuple[str, ...]:
         """Return the program's arguments, in a form that the previous release understands too."""
 
+    def take_event(self, message: Mapping[str, Any]) -> bool:  # noqa: ARG002  subclasses read it
+        """Act on a line of progress that names an `event`. With the result False, it is shown like any other."""
+        return False
+
     def only_reads(self) -> bool:
         """Return whether the request changes nothing, so that `picluster.cli.inspection` may answer it without a sudo
         password."""

@@ -28,7 +28,7 @@ from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.stored import StoredInventory
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.commands.chosen_nodes import open_inventory
-from picluster.provision.commands.console import choose_watcher
+from picluster.provision.commands.console import LiveWatcher, choose_watcher
 from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session
 from picluster.provision.facts import FactsQuery
 from picluster.provision.node_context import list_planned_services
@@ -87,7 +87,14 @@ def run(options: RollbackOptions) -> int:
         open_session(path, inventory, choose_watcher(inventory.nodes, quiet=options.json)) as session,
     ):
         confirm_unsaved = partial(confirm_irreversible, has_flag=options.without_backup, yes=options.yes)
-        rollout = Rollout(session.pool, inventory, identify_controller(), time.sleep, confirm_unsaved)
+        rollout = Rollout(
+            session.pool,
+            inventory,
+            identify_controller(),
+            time.sleep,
+            confirm_unsaved,
+            is_watched=isinstance(session.watcher, LiveWatcher),
+        )
         active_nodes, updates, other_nodes = _fetch_last_update(
             rollout, inventory, whole_group, options.service, service_names
         )

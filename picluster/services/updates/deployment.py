@@ -13,7 +13,7 @@ from dataclasses import field, replace
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
-from picluster.core.model.services import Service
+from picluster.core.model.services import RunMode, Service
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import Facts
 from picluster.provision.nodes.shell import Shell
@@ -130,13 +130,32 @@ class Deployment:
                 changes.append(replace(change, steps=steps, rolls="" if waits else change.rolls))
         return replace(node, changes=tuple(changes))
 
+    def find_postponed_images(self, node: NodePlan) -> tuple[Change, ...]:
+        """Return the changes of the node's preparation that the rehearsals need not wait for: the images for its updates,
+        if it runs none of these apps."""
+        groups = [update.group for update in self._list_updates_on(node.node)]
+        agent = self.facts[node.node].agent if groups else None
+        if agent is None or any(
+            group.run is not RunMode.ONCE or group.services[0].address in agent.holds for group in groups
+        ):
+            return ()
+        return tuple(
+            change
+            for change in self.plan_preparation(node).changes
+            if all(isinstance(step, LoadImage) and step.service.endswith(OFFERED_SUFFIX) for step in change.steps)
+        )
+
     def carry_out(self, context: UpdateContext, ready: Collection[str]) -> DeploymentResult:
         """Carry out the updates on the `ready` nodes, which are prepared, and then remove old containers and images there.
 
         An app whose update has failed keeps its old containers. The result has the outcome of each update, the changes that
         each node has missed, and the failures of the clean-up.
         """
-        results = [(update, update.carry_out(context, ready, self.facts)) for update in self.updates]
+        results: list[tuple[Update, UpdateOutcome]] = []
+        for update in self.updates:
+            is_last = update is self.updates[-1] and not self.held
+            results.append((update, update.carry_out(replace(context, is_last=is_last), ready, self.facts)))
+            ready = [node for node in ready if node not in results[-1][1].unprepared]
         failed_apps = {update.compose_app for update, ending in results if ending.failure and not ending.is_kept}
         old_apps = {app: held.apps[app] for held in self.held.values() for app in held.apps if app in failed_apps}
         left_out: dict[str, tuple[Change, ...]] = {}

@@ -13,6 +13,11 @@ RESTORED = "restored-{}.toml"
 RUN = "/run/picluster-updates"
 PREPARED = "prepared"
 """A trial locks this file while a start needs no preparation. The lock ends with the trial's process."""
+ANSWER = "answer"
+"""The controller writes its answer to a trial's question into this file."""
+FOLLOWS = "follows-{}"
+"""While this file exists, the node concludes the update with this ID when the holder has kept it."""
+TRIAL_UNIT = "picluster-update-{}.service"
 
 
 def run_path(name: str, kind: str) -> str:

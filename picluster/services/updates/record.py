@@ -210,6 +210,26 @@ class TrialResult:
     """Whether the earlier version has failed too."""
 
 
+class TrialEvent(enum.Enum):
+    REHEARSAL_FAILED = "rehearsal-failed"
+    READY = "ready"
+    """Asks whether the trial may begin."""
+    LIVE = "live"
+    ENDED = "ended"
+    """Asks whether the controller is still there to show the failure."""
+
+
+@frozen_dataclass
+class TrialMessage:
+    """A line of progress on which the controller acts."""
+
+    say: str
+    event: TrialEvent
+    lines: tuple[str, ...] = ()
+    """The last lines of output of the program that failed."""
+    watch_s: float = 0.0
+
+
 class Conclusion(enum.Enum):
     """How a node without a trial ends an update."""
 
@@ -234,6 +254,10 @@ class TrialOptions:
     """The new version stays even if it fails, so it is not watched after its first answer."""
     unattended: bool = False
     """Nobody waits for the update, so its rehearsal takes its time."""
+    gated: bool = False
+    """The node first stages the update. After the rehearsal it waits until the other nodes have staged it too."""
+    watched: bool = False
+    """The owner is at the terminal, and gets no notification of a failure that the controller has seen."""
 
     def as_arguments(self) -> tuple[str, ...]:
         return tuple(name for name in self.__match_args__ if getattr(self, name))

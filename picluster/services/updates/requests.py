@@ -1,5 +1,6 @@
 """The requests to a node's program for updates (`picluster.services.updates.system.program`)."""
 
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, TypeVar, cast
 
@@ -9,7 +10,7 @@ from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.nodes.requests import Reply, SoftwareRequest
 from picluster.services.updates.node_paths import PROGRAM
-from picluster.services.updates.record import Conclusion, LastUpdate, TrialOptions, TrialResult
+from picluster.services.updates.record import Conclusion, LastUpdate, TrialMessage, TrialOptions, TrialResult
 
 Value = TypeVar("Value")
 
@@ -33,13 +34,15 @@ class UpdateRequest(SoftwareRequest[Value]):
         return cast("Value", result)
 
 
-class StageUpdate(UpdateRequest[None]):
-    """Record the update that the controller has handed over."""
+class StageUpdate(UpdateRequest[bool | None]):
+    """Record the update that the controller has handed over. The answer is True if the node `follows`."""
 
     group: str
+    follows: bool = False
+    """Whether the node concludes the update by itself when the holder has kept it. The previous release does not."""
 
     def arguments(self) -> tuple[str, ...]:
-        return "stage", self.group
+        return "stage", self.group, *(["follow"] if self.follows else [])
 
 
 class StageRollback(UpdateRequest[None]):
@@ -60,6 +63,12 @@ class TryUpdate(UpdateRequest[TrialResult]):
     group: str
     id: str
     options: TrialOptions
+    listener: Callable[[TrialMessage], None] | None = None
+
+    def take_event(self, message: Mapping[str, Any]) -> bool:
+        if self.listener:
+            self.listener(from_plain(TrialMessage, dict(message)))
+        return self.listener is not None
 
     def arguments(self) -> tuple[str, ...]:
         return "try", self.group, *self.options.as_arguments(), f"id={self.id}"

@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 
+from picluster import __version__
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import RestartService
@@ -17,30 +19,36 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.stop_owners import describe_busy_service
-from picluster.errors import ControlError, ProvisionError
+from picluster.core.texts.links import find_app_address
+from picluster.errors import AccessError, ControlError, ProvisionError
 from picluster.inventory.groups import ServiceGroup
-from picluster.provision.facts import FactsQuery
+from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool, Task, Value
 from picluster.provision.nodes.progress import Progress, ProgressKind
+from picluster.provision.nodes.requests import NodeRequest, call
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.remote.steps.system import WriteStamp
-from picluster.provision.versions import Version, stamp_name
+from picluster.provision.versions import OFFERED_SUFFIX, Version, stamp_name
 from picluster.services.updates.record import (
     Conclusion,
     TrialEnding,
+    TrialEvent,
+    TrialMessage,
     TrialOptions,
     TrialResult,
     UpdateRecord,
     offer_stamp_name,
 )
+from picluster.services.updates.remote.trials import Answer, answer_trial, await_trial, end_following
 from picluster.services.updates.requests import FinishUpdate, StageUpdate, TryUpdate, UpdateRequest
 from picluster.services.updates.shared_data import list_data_users, list_outside_data
 
 ANSWER_S = 300.0
 MOVING_S = 60.0
+LOADING_S = 1_800.0
 TRIAL_S = 30_000.0
 """The seconds for which the controller waits for a trial. The node has its own limits, from the inventory."""
 UNSAVED_ADVICE = "Make a backup possible. To go on without a way back, give picluster up or rollback --without-backup"
@@ -72,10 +80,30 @@ class UpdateOutcome:
     """Whether the new version is undone if it fails."""
     is_kept: bool = False
     """Whether the new version has failed, and all nodes keep it."""
+    is_last: bool = True
+    """Whether the run has nothing else to install afterwards."""
+    address: str = ""
+    """Where clients reach the app, if that is known before the trial."""
+    is_announced: bool = False
+    """Whether the owner was told during the trial that the app is live."""
+    shown_lines: tuple[str, ...] = ()
+    """The program's lines that were shown when its rehearsal failed."""
+    dependents: set[str] | None = None
+    """The nodes that need the controller to conclude the update. None: all."""
+    unprepared: dict[str, str] = field(default_factory=dict)
+    """Why nodes could not get the new images. The update goes on without them."""
 
     @property
     def subject(self) -> str:
         return self.title or " and ".join(self.names)
+
+    @property
+    def farewell(self) -> str:
+        """What Ctrl-C says during the watch; empty unless the nodes conclude the update without the controller."""
+        if self.dependents is None or self.dependents:
+            return ""
+        rest = "" if self.is_last else ". For the other changes, run picluster up again"
+        return f"the Pis finish the update of {self.subject} by themselves, and undo it if it fails{rest}"
 
     def describe(self) -> str:
         """Return the line that tells the owner of a successful update, or of one that was installed without a trial."""
@@ -87,7 +115,8 @@ class UpdateOutcome:
 class Rollout:
     """Stages, tries and concludes updates on the nodes. Methods raise ProvisionError if a node fails.
 
-    `confirm` asks the owner whether a trial may run on data that cannot be rolled back.
+    `confirm` asks the owner whether a trial may run on data that cannot be rolled back. `is_watched` says that the owner
+    is at the terminal.
     """
 
     def __init__(
@@ -99,7 +128,11 @@ class Rollout:
         confirm: Callable[[str], bool] = lambda _question: False,
         *,
         is_unattended: bool = False,
+        is_watched: bool = False,
     ) -> None:
+        self.preparations: dict[str, Task[object]] = {}
+        """What nodes have to do before they stage their first update."""
+        self._is_watched = is_watched
         self._is_unattended = is_unattended
         self._pool = pool
         self._inventory = inventory
@@ -119,7 +152,7 @@ class Rollout:
         """Stage the update in `offers` on each node, try it, and conclude it.
 
         With `at_once`, the trial begins while the other nodes are still staging. With `rehearses`, the new version is
-        rehearsed before its trial, unless that begins at once. A ProvisionError is not raised, but becomes
+        rehearsed meanwhile, unless the trial begins at once. A ProvisionError is not raised, but becomes
         `outcome.failure`.
         """
         nodes = list(offers)
@@ -128,12 +161,18 @@ class Rollout:
             if _belongs_to_group(view, group) and view.stopped_for and view.stopped_for.pins_address:
                 outcome.failure = f"{outcome.subject} was not updated: {describe_busy_service(view.name, view.stopped_for)}"
                 return
+        holder = snapshot and holder_of(snapshot, group.services[0].address)
+        if group.run is RunMode.ONCE:
+            outcome.dependents = {*nodes} - {holder}
+            if snapshot and not any(offer.app for offer in offers.values()):  # otherwise the snapshot has the old ports
+                outcome.address = find_app_address(snapshot, self._inventory.services, outcome.subject)
         try:
-            if at_once and (trial_node := self._find_immediate_trial_node(group, nodes)):
-                self._update_at_once(group, offers, outcome, trial_node, digests)
+            if (at_once or rehearses) and (trial_node := self._find_early_trial_node(group, nodes, is_gated=not at_once)):
+                self._update_side_by_side(group, offers, outcome, trial_node, digests, is_gated=not at_once)
             else:
-                self.run_on_nodes(nodes, lambda node, shell: self._stage_update(node, shell, offers[node.name]))
-                self.try_and_conclude(group, nodes, outcome, rehearses=rehearses, digests=digests)
+                self.run_on_nodes(nodes, lambda node, shell: self._stage_update(node, shell, offers, outcome), LOADING_S)
+                staged = [node for node in nodes if node not in outcome.unprepared]
+                self.try_and_conclude(group, staged, outcome, rehearses=rehearses, digests=digests)
         except ProvisionError as error:
             problem = f"the update of {outcome.subject} did not finish: {error}"
             outcome.failure = (
@@ -161,9 +200,7 @@ class Rollout:
         """
         trial_nodes = list(tried or self._find_trial_nodes(group, nodes)[0])
         untried_nodes = list(nodes)
-        options = TrialOptions(
-            rehearse=rehearses, unsaved=not outcome.undoes, keep=not outcome.undoes, unattended=self._is_unattended
-        )
+        options = self._choose_options(outcome, rehearse=rehearses)
         for name in trial_nodes:
             result = tried[name] if tried else self._run_trial(group, name, outcome, options)
             if result.verdict is TrialEnding.UNSAVED:
@@ -178,6 +215,8 @@ class Rollout:
                 continue
             untried_nodes.remove(name)
             if result.verdict is not TrialEnding.PROVEN:
+                if self._is_watched and result.verdict is TrialEnding.REFUSED and result.lines == outcome.shown_lines:
+                    result = replace(result, lines=())
                 outcome.failure = describe_failure(result, name, outcome, group, self._inventory)
                 outcome.is_undone = True
                 break
@@ -202,51 +241,137 @@ class Rollout:
             group, untried_nodes, every=group.run is RunMode.EVERYWHERE or bool({*trial_nodes} & {*untried_nodes})
         )
 
-    def _find_immediate_trial_node(self, group: ServiceGroup, nodes: Sequence[str]) -> str | None:
-        """Return the only node for the trial, which can then stage and try in one request; otherwise None."""
-        trial_nodes, snapshot = self._find_trial_nodes(group, nodes)
-        return trial_nodes[0] if snapshot and len(trial_nodes) == 1 else None
+    def _choose_options(self, outcome: UpdateOutcome, *, rehearse: bool) -> TrialOptions:
+        keeps = not outcome.undoes
+        return TrialOptions(
+            rehearse=rehearse, unsaved=keeps, keep=keeps, unattended=self._is_unattended, watched=self._is_watched
+        )
 
-    def _update_at_once(
+    def _find_early_trial_node(self, group: ServiceGroup, nodes: Sequence[str], *, is_gated: bool) -> str | None:
+        """Return the only node for the trial, if it can stage and try in one request while the others stage."""
+        trial_nodes, snapshot = self._find_trial_nodes(group, nodes) if group.run is RunMode.ONCE else ([], None)
+        if snapshot is None or len(trial_nodes) != 1:
+            return None
+        has_gate = any((view.name, view.version) == (trial_nodes[0], __version__) for view in snapshot.nodes)
+        return trial_nodes[0] if has_gate or not is_gated else None
+
+    def _update_side_by_side(
         self,
         group: ServiceGroup,
         offers: Mapping[str, UpdateRecord],
         outcome: UpdateOutcome,
         trial_node: str,
         digests: Collection[str],
+        *,
+        is_gated: bool,
     ) -> None:
         """Try the update on `trial_node` while the other nodes stage it, and then conclude it. `outcome` gets the result.
 
-        A node that fails to stage is like one that is off: it does not start on the data of the new version. There is no
-        rehearsal. An error on `trial_node` raises ProvisionError; one on another node becomes a note and a failure in
-        `outcome`.
+        If it `is_gated`, only the rehearsal runs meanwhile, and the trial needs all others to have staged. Otherwise there
+        is no rehearsal, and a node that fails to stage is like one that is off: it does not start on the data of the new
+        version. That becomes a note and a failure in `outcome`. An error on `trial_node` raises ProvisionError.
         """
         trial_results: dict[str, TrialResult] = {}
+        answers = {node: Answer.NOT_YET for node in offers if node != trial_node}
+        options = replace(self._choose_options(outcome, rehearse=is_gated), stage=not is_gated, gated=is_gated, first=True)
+        if is_gated:  # a node that needs a new login, and gets none, would never run its task
+            self.run_on_nodes(offers, lambda _node, _shell: None)
 
         def stage_or_try(node: Node, shell: Shell) -> None:
-            """Stage and try the update if this is the node of the trial, and otherwise only stage it."""
             if node.name == trial_node:
+                self._prepare_node(node, shell)
                 self._upload_offer(node, shell, offers[trial_node])
-                options = TrialOptions(stage=True, first=True, unsaved=not outcome.undoes, keep=not outcome.undoes)
-                trial_results[trial_node] = self.send(node, shell, TryUpdate(group.name, outcome.id, options))
-            else:
-                self._stage_update(node, shell, offers[node.name])
+                trial_results[trial_node] = self._send_trial(node, shell, group, outcome, options, answers.values())
+                return
+            answer = Answer.NO
+            try:
+                self._stage_update(node, shell, offers, outcome)
+                answer = Answer.YES
+            finally:
+                answers[node.name] = answer
 
         failures = self.try_on_nodes(offers, stage_or_try, TRIAL_S)
         self._pool.prompts.watcher.handle_progress(Progress(trial_node, ProgressKind.ENDED, ""))
         if trial_node in failures:
             _raise_failures(failures)
-        staged = [node for node in offers if node not in failures]
-        self.try_and_conclude(group, staged, outcome, rehearses=False, digests=digests, tried=trial_results)
+        staged = [node for node in offers if node not in failures and node not in outcome.unprepared]
+        self.try_and_conclude(group, staged, outcome, rehearses=is_gated, digests=digests, tried=trial_results)
         outcome.notes += [f"{node}: {failure}" for node, failure in failures.items()]
         if failures and not outcome.failure:
             problem = f"{outcome.subject} has its new version on {trial_node}, but not yet on {' and '.join(failures)}"
             outcome.failure = f"{problem} and cannot take over until picluster up succeeds there"
 
-    def _stage_update(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
+    def _prepare_node(self, node: Node, shell: Shell) -> None:
+        if prepare := self.preparations.pop(node.name, None):
+            prepare(node, shell)
+            self._pool.prompts.emit(Progress(node.name, ProgressKind.ENDED, ""))
+
+    def _stage_update(self, node: Node, shell: Shell, offers: Mapping[str, UpdateRecord], outcome: UpdateOutcome) -> None:
         """Send the update to the node, and have the node record it. The old version stays in place."""
-        self._upload_offer(node, shell, offer)
-        self.send(node, shell, StageUpdate(offer.name))
+        try:
+            self._prepare_node(node, shell)
+        except (AccessError, ProvisionError) as error:
+            outcome.unprepared[node.name] = str(error)
+            self._pool.disconnect(node.name)
+            self._pool.prompts.emit(Progress(node.name, ProgressKind.FAILED, str(error)))
+            return
+        self._upload_offer(node, shell, offers[node.name])
+        dependents = outcome.dependents or set()
+        if self.send(node, shell, StageUpdate(offers[node.name].name, follows=node.name in dependents)):
+            dependents.discard(node.name)
+
+    def _send_trial(
+        self,
+        node: Node,
+        shell: Shell,
+        group: ServiceGroup,
+        outcome: UpdateOutcome,
+        options: TrialOptions,
+        answers: Collection[Answer] = (),
+    ) -> TrialResult:
+        """Show the trial's events, and answer its questions. `answers` tell whether each other node has staged by now."""
+        emit = self._pool.prompts.emit
+
+        def take(message: TrialMessage) -> None:
+            match message.event:
+                case TrialEvent.READY:
+                    answer = next((word for word in (Answer.NO, Answer.NOT_YET) if word in answers), Answer.YES)
+                    if answer is Answer.NOT_YET:
+                        emit(Progress(node.name, ProgressKind.STAGE, message.say))
+                    send(shell, call(answer_trial, group.name, answer))
+                case TrialEvent.ENDED:
+                    send(shell, call(answer_trial, group.name, Answer.YES))
+                case TrialEvent.REHEARSAL_FAILED:
+                    outcome.shown_lines = message.lines
+                    emit(Progress(node.name, ProgressKind.NOTE, "\n    | ".join((f"! {message.say}", *message.lines))))
+                case TrialEvent.LIVE if group.run is RunMode.ONCE and message.watch_s:
+                    outcome.is_announced = True
+                    place = f" at {outcome.address}" if outcome.address else ""
+                    emit(Progress(node.name, ProgressKind.NOTE, f"{outcome.subject} is live{place}"))
+                    text = f"watching {outcome.subject} for {message.watch_s:g} s, to undo it if it fails"
+                    emit(Progress(node.name, ProgressKind.STAGE, text, lasts_s=message.watch_s, farewell=outcome.farewell))
+                case TrialEvent.LIVE:
+                    emit(Progress(node.name, ProgressKind.STAGE, message.say))
+
+        return self.send(node, shell, TryUpdate(group.name, outcome.id, options, take))
+
+    def await_open_updates(self, facts: Mapping[str, Facts]) -> bool:
+        """Wait until the nodes no longer work on updates that an earlier command has left to them. Tell whether the facts
+        have any, and so are outdated now."""
+        groups = {node: _list_open_updates(node_facts) for node, node_facts in facts.items()}
+
+        def wait(node: Node, shell: Shell) -> None:
+            for group in groups[node.name]:
+                self.send(node, shell, call(await_trial, group))
+
+        def end(node: Node, shell: Shell) -> None:
+            for group in groups[node.name]:
+                self.send(node, shell, call(end_following, group))
+
+        nodes = [node for node in groups if groups[node]]
+        for task in (wait, end) if nodes else ():
+            self.try_on_nodes(nodes, task)  # the next plan finds a node that has failed
+        return bool(nodes)
 
     def _upload_offer(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
         """An offer may contain secrets, so it travels as a step, and not in a command line."""
@@ -307,7 +432,7 @@ class Rollout:
         """
         return self.run_on_nodes(names, lambda node, shell: self.send(node, shell, request), silence_s)
 
-    def send(self, node: Node, shell: Shell, request: UpdateRequest[Value]) -> Value:
+    def send(self, node: Node, shell: Shell, request: NodeRequest[Value]) -> Value:
         """Send the request to one node, show its progress, and return the answer. Call this from the node's thread."""
         return send(
             shell, request, on_progress=lambda text: self._pool.prompts.emit(Progress(node.name, ProgressKind.STAGE, text))
@@ -325,13 +450,15 @@ class Rollout:
         return None
 
     def _run_trial(self, group: ServiceGroup, node_name: str, outcome: UpdateOutcome, options: TrialOptions) -> TrialResult:
-        request = TryUpdate(group.name, outcome.id, replace(options, first=not outcome.updated))
+        options = replace(options, first=not outcome.updated)
         if group.run is RunMode.EVERYWHERE and outcome.reloads:
             self.cluster.prepare_reload(node_name, group.services)
         elif group.run is RunMode.EVERYWHERE:
             self.cluster.prepare_restart(node_name, [service.name for service in group.services])
         try:
-            return self.send_each([node_name], request, TRIAL_S)[node_name]
+            return self.run_on_nodes(
+                [node_name], partial(self._send_trial, group=group, outcome=outcome, options=options), TRIAL_S
+            )[node_name]
         finally:
             self._pool.prompts.watcher.handle_progress(Progress(node_name, ProgressKind.ENDED, ""))
 
@@ -375,6 +502,11 @@ class Rollout:
             for node in (node for node in nodes if every or node in failed_nodes):
                 with suppress(ControlError):  # as in maintenance
                     self.cluster.ask(node, RestartService(view.name))
+
+
+def _list_open_updates(facts: Facts) -> list[str]:
+    stamps = (name for name, text in facts.stamps.items() if text and name.endswith(OFFERED_SUFFIX))
+    return [name.removeprefix(stamp_name("")).removesuffix(OFFERED_SUFFIX) for name in stamps]
 
 
 def _raise_failures(failures: Mapping[str, str]) -> None:

@@ -59,6 +59,8 @@ class UpdateContext:
     """This makes later runs choose the image with this manifest again, and returns whether they will."""
     undoes: bool = True
     """Otherwise a new version is not rehearsed, and stays if it fails. The earlier one is still kept for a rollback."""
+    is_last: bool = True
+    """Whether the run has nothing else to install after the present update."""
 
 
 @frozen_dataclass
@@ -193,7 +195,13 @@ class Update:
         group = self.restarted_group
         names = tuple(service.name for service in self.changed)
         outcome = UpdateOutcome(
-            names, context.id, reloads=self.reloads, title=self.subject, tags=self._describe_tags(), undoes=context.undoes
+            names,
+            context.id,
+            reloads=self.reloads,
+            title=self.subject,
+            tags=self._describe_tags(),
+            undoes=context.undoes,
+            is_last=context.is_last,
         )
         offers = {node: self._make_offer(node, context.id) for node in self.changes if node in ready}
         absent = sorted({node for volume in group.volumes if volume.is_copied for node in volume.nodes} - {*ready})

@@ -23,6 +23,7 @@ from picluster.provision.remote.steps.system import WriteStamp
 from picluster.provision.resources import TextFile
 from picluster.provision.versions import (
     EARLIER_IMAGES,
+    OFFERED_SUFFIX,
     AppVersion,
     PartKind,
     Version,
@@ -67,8 +68,8 @@ class GroupVersion:
 
     @property
     def question(self) -> FactsQuery:
-        """The facts that are needed from the node: the version stamp of each service, and the list of earlier images."""
-        return FactsQuery(stamps=(*map(stamp_name, self.contents), EARLIER_IMAGES))
+        """The version stamps of the services and of an open update, and the list of earlier images."""
+        return FactsQuery(stamps=(*map(stamp_name, (*self.contents, self.group.name + OFFERED_SUFFIX)), EARLIER_IMAGES))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the change that records the group's new version, unless the node has recorded this version already.

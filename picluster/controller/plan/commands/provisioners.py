@@ -20,6 +20,7 @@ from picluster.controller.plan.up import ClusterProvisioner, Updates
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
 from picluster.inventory.apps import services_named
+from picluster.provision.commands.console import LiveWatcher
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import Material
@@ -118,6 +119,7 @@ class ProvisionerFactory:
         return replace(material, erasable=self._erasure.list_confirmed_disks(inventory))
 
     def _configure_updates(self, settings: UpSettings, inventory: Inventory) -> Updates:
+        is_watched = isinstance(self._session.watcher, LiveWatcher) and not settings.is_unattended
         rollout = Rollout(
             self._session.pool,
             inventory,
@@ -125,6 +127,7 @@ class ProvisionerFactory:
             time.sleep,
             self._confirm,
             is_unattended=settings.is_unattended,
+            is_watched=is_watched,
         )
         only = _list_updated_services(settings, inventory) if settings.keeps_versions else None
         return Updates(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import posixpath
+import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -120,7 +121,7 @@ class SecondCopy:
         This is for data and versions that are in doubt: a second start may skip the migration that has failed. `say`
         receives progress messages. For `is_brief`, see `Trial.shorten_watch`.
         """
-        self._remove_leftovers(say)
+        self._remove_leftovers()
         with self._install_temporarily():
             progress = StartProgress(say, self._list_volume_paths())
             trials = create_trials(
@@ -160,14 +161,13 @@ class SecondCopy:
                     trial.watch_s = min(UNCHECKED_S, trial.service.watch_s)
             return self._run_trials(trials, progress, guard)
 
-    def _remove_leftovers(self, say: Callable[[str], None]) -> None:
+    def _remove_leftovers(self) -> None:
         """A snapshot has the pid files of the running containers. A real start would lose them at its first exit, but these
         copies get no second start."""
         for service in (service for service in self._services if service.layer):
             volume, files = service.locate_layer_files()
             layers = f"{self._place}{volume.path}{INSIDE}{posixpath.dirname(posixpath.dirname(files))}"
-            for line in _run(RUNTIME, "tidy-copy", service.name, layers).splitlines():
-                say(line)
+            print(_run(RUNTIME, "tidy-copy", service.name, layers), end="", file=sys.stderr, flush=True)  # for the journal
 
     def _run_check(self, service: Service, check: Check) -> str:
         """Run a health check against the service's copy, and return the problem, or an empty string if it passes.

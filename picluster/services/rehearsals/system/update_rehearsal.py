@@ -32,10 +32,17 @@ from picluster.volumes.system.btrfs import PLACE
 
 WATCH_S = 5
 REPEATS = 2
+OnFailure = Callable[[str, tuple[str, ...]], None]
+"""Gets the reason and the last lines as soon as the new version has failed."""
 
 
 def rehearse_update(
-    update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage], *, is_awaited: bool
+    update: UpdateRecord,
+    say: Callable[[str], None],
+    working_pages: Sequence[WorkingPage],
+    on_failure: OnFailure,
+    *,
+    is_awaited: bool,
 ) -> TrialResult:
     """Run the update's new version on a snapshot of the data, and return the verdict; `IDLE` if it cannot be rehearsed.
 
@@ -43,7 +50,10 @@ def rehearse_update(
     progress messages.
     """
     attempt = partial(
-        retry_on_setup_error, partial(_rehearse_once, update, say, working_pages, is_awaited=is_awaited), say, time.sleep
+        retry_on_setup_error,
+        partial(_rehearse_once, update, say, working_pages, on_failure, is_awaited=is_awaited),
+        say,
+        time.sleep,
     )
     for _ in range(REPEATS):
         try:
@@ -54,7 +64,12 @@ def rehearse_update(
 
 
 def _rehearse_once(
-    update: UpdateRecord, say: Callable[[str], None], working_pages: Sequence[WorkingPage], *, is_awaited: bool
+    update: UpdateRecord,
+    say: Callable[[str], None],
+    working_pages: Sequence[WorkingPage],
+    on_failure: OnFailure,
+    *,
+    is_awaited: bool,
 ) -> TrialResult:
     """Rehearse the new version, and if it fails, the earlier one for comparison.
 
@@ -81,7 +96,8 @@ def _rehearse_once(
     ending = run_copies(group.services, update.new, working_pages, is_brief=is_awaited)
     if not ending.reason:
         return TrialResult(TrialEnding.PROVEN)
-    say(f"{ending.reason}; rehearsing the earlier version for comparison")
+    on_failure(ending.reason, ending.lines[-LINES:])
+    say("rehearsing the earlier version for comparison")
     earlier_by_name: dict[str, Service] = {}
     with suppress(PiclusterError):
         earlier_by_name = {service.name: service for service in load_installed(update.inventory_before).services}

@@ -17,7 +17,7 @@ from picluster.provision.versions import Version
 from picluster.services.layers.places import LAYER_FOLDERS
 from picluster.services.updates.addresses import describe_new_address
 from picluster.services.updates.items import ImageItem, is_owner_file
-from picluster.services.updates.node_paths import FAILED, SKIPPED
+from picluster.services.updates.node_paths import FAILED, FOLLOWS, SKIPPED
 from picluster.services.updates.record import (
     Conclusion,
     DataState,
@@ -28,14 +28,17 @@ from picluster.services.updates.record import (
     TrialResult,
     UpdateRecord,
 )
+from picluster.services.updates.system.agent_calls import fetch_holder_versions
 from picluster.services.updates.system.data import list_files_written_since, list_volume_data
 from picluster.services.updates.system.files import UpdateFiles
-from picluster.services.updates.system.trial_unit import refuse_second_trial
-from picluster.services.updates.system.units import is_making_progress
+from picluster.services.updates.system.trial_unit import refuse_second_trial, start_follower
+from picluster.services.updates.system.units import is_making_progress, read_unit_state
 from picluster.services.updates.system.updater import ERRORS, Updater
 
 POLL_S = 0.1
 ARRIVAL_S = 30.0
+LONGEST_FOLLOWING_S = 7_200.0
+"""A slow start may take an hour."""
 SHOWN_FILES = 5
 
 
@@ -47,7 +50,8 @@ def run_action(action: str, name: str, arguments: tuple[str, ...]) -> int:
         return _run_systemd_hook(files, action, arguments)
     update_id = next((argument.removeprefix("id=") for argument in arguments if argument.startswith("id=")), "")
     actions: dict[str, Callable[[], object]] = {
-        "stage": lambda: _stage_update(files, files.take_offer()),
+        "stage": lambda: _stage_update(files, files.take_offer(), follows="follow" in arguments),
+        "follow": lambda: _follow_holder(files, update_id),
         "stage-rollback": lambda: _stage_update(
             files, build_rollback_update(files, arguments[0], arguments[-1], with_data="data" in arguments)
         ),
@@ -86,21 +90,49 @@ def _run_systemd_hook(files: UpdateFiles, action: str, arguments: tuple[str, ...
 
 
 def _run_trial(files: UpdateFiles, update_id: str, options: TrialOptions) -> TrialResult:
-    """Try the update on this node, and return the result. With `options.stage`, the controller's offer is staged first.
+    """Try the update on this node, and return the result. The `options` may have the controller's offer staged first.
 
     Raises ProvisionError if the staged update is not the one with `update_id`.
     """
-    if options.stage:
+    if options.stage or options.gated:
         with files.hold_lock():
             _record_update(files, files.take_offer())
     return Updater(files).attempt(update_id, options)
 
 
-def _stage_update(files: UpdateFiles, update: UpdateRecord) -> None:
-    """Record the update as staged, under the group's lock. Raises ProvisionError if a trial of the group is running."""
+def _stage_update(files: UpdateFiles, update: UpdateRecord, *, follows: bool = False) -> bool:
+    """Record the update as staged, and return `follows`. Raises ProvisionError if a trial of the group is running."""
     refuse_second_trial(files.name)
     with files.hold_lock():
         _record_update(files, update)
+    if follows:
+        files.runtime_path(FOLLOWS.format(update.id)).touch()
+        start_follower(files.name, update.id)
+    return follows
+
+
+def _follow_holder(files: UpdateFiles, update_id: str) -> None:
+    """Conclude the staged update as soon as the holder reports its version, which it does after a passed trial.
+
+    No node reports an undo. The update then stays staged, as it does after a takeover, and the data decides at each start.
+    """
+    permit = files.runtime_path(FOLLOWS.format(update_id))
+    offered = files.read_offered_digest()
+    began_s = time.monotonic()
+    try:
+        while permit.exists() and (waited_s := time.monotonic() - began_s) < LONGEST_FOLLOWING_S:
+            update = files.read_open_update()
+            if update is None or (update.id, update.phase) != (update_id, Phase.STAGED):
+                return
+            if offered and offered in fetch_holder_versions(update.units):
+                with files.hold_lock():  # a start waits for it
+                    is_idle = all(read_unit_state(unit).active in ("inactive", "failed") for unit in update.units)
+                    if is_idle and permit.exists() and files.read_open_update() == update:
+                        files.conclude(update, Side.NEW)
+                return
+            time.sleep(min(5.0, 0.5 + waited_s / 100))
+    finally:
+        permit.unlink(missing_ok=True)
 
 
 def _record_update(files: UpdateFiles, update: UpdateRecord) -> None:

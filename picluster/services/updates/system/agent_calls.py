@@ -33,6 +33,12 @@ def fetch_service_views() -> tuple[ServiceView, ...] | None:
     return None
 
 
+def fetch_holder_versions(units: Collection[str]) -> set[str]:
+    """Return the installed versions of these units' services on the nodes that run them, as `ServiceNodeView` has them."""
+    views = (view for view in fetch_service_views() or () if view.unit in units)
+    return {report.version for view in views for report in view.nodes if report.node in view.active_on}
+
+
 def await_service_views() -> tuple[ServiceView, ...]:
     """Return the services as the agent sees them. It may be restarting. Raises ProvisionError if it stays silent."""
     deadline_s = time.monotonic() + AGENT_S

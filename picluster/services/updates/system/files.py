@@ -121,6 +121,13 @@ class UpdateFiles:
         """Return the version that the node's stamps record now for the services of this update."""
         return installed_version(update.changed[0], self._node.state_path("stamps"))
 
+    def read_offered_digest(self) -> str:
+        """Return the open update's version as nodes report it, or an empty string."""
+        from picluster.services.system.reported_version import KEY, read_reported_version  # noqa: PLC0415  each start loads this module
+
+        stamps = str(self._node.state_path("stamps"))
+        return read_reported_version(self.name + OFFERED_SUFFIX, stamps, self._node.locate(str(KEY)))[1]
+
     def save_record(self, update: UpdateRecord) -> UpdateRecord:
         ensure_state_directory(self._node, "updates")
         put_file(ensure_state_directory(self._node, f"updates/{self.name}") / OPEN, update.serialize().encode(), 0o600)

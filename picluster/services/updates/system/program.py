@@ -1,7 +1,8 @@
 """The program for updates on a node. It writes lines of JSON: `{"say": …}` for progress, at last `{"result": …}` or
 `{"error": …}`.
 
-    stage NAME                   take the update that the controller has handed over
+    stage NAME [follow]          take the update that the controller has handed over, and start `follow` in a unit
+    follow NAME                  conclude it when the holder has kept it, in case the controller is gone by then
     try NAME [OPTION…]           try it in a unit of its own, which goes on if the controller is gone
     finish NAME new|old|follow   conclude it as the trial on another node has decided; follow: when the data has arrived
     prepare NAME UNIT            for systemd, before each start
@@ -10,7 +11,7 @@
     previous NAME SERVICE…       what a rollback would do here
     stage-rollback NAME ID [data] NUMBER
 
-`try` and `finish` may end with `id=ID`, and then refuse any other update.
+`try`, `follow` and `finish` may end with `id=ID`, and then refuse any other update.
 
 A restart waits for this program, so it loads the rest of picluster only where that has work to do.
 """
@@ -18,15 +19,21 @@ A restart waits for this program, so it loads the rest of picluster only where t
 import fcntl
 import os
 import sys
+import time
 
 from picluster.services.updates.node_paths import OPEN, PREPARED, RECORDS, run_path
+
+FOLLOW_AFTER_S = 3.0
+"""Few trials end sooner, and those of `--no-undo` have a controller."""
 
 
 def main(action: str, name: str, *arguments: str) -> int:
     """Run one action of the node's program for updates on the group `name`, and return the exit code."""
     if action == "prepare" and _is_prepared(name):
         return 0
-    if action == "recover" and not os.access(f"{RECORDS}/{name}/{OPEN}", os.F_OK):
+    if action == "follow":
+        time.sleep(FOLLOW_AFTER_S)
+    if action in ("recover", "follow") and not os.access(f"{RECORDS}/{name}/{OPEN}", os.F_OK):
         return 0
     if action == "try":
         from picluster.services.updates.system.trial_unit import run_trial  # noqa: PLC0415  see above

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from picluster.core.portable.processes import run
 from picluster.errors import ProvisionError
-from picluster.services.updates.node_paths import FAILED, PROGRAM, RUN, run_path
+from picluster.services.updates.node_paths import FAILED, PROGRAM, RUN, TRIAL_UNIT, run_path
 
 SYSTEMD_S = 120.0
 POLL_S = 0.025
@@ -22,7 +22,7 @@ def run_trial(name: str, arguments: tuple[str, ...]) -> int:
     """
     progress = Path(run_path(name, "progress"))
     recover_option = f"--property=ExecStopPost={' '.join(PROGRAM)} recover {name}"
-    start_command = ("systemd-run", "--quiet", "--collect", f"--unit={_unit_name(name)}", recover_option)
+    start_command = ("systemd-run", "--quiet", "--collect", f"--unit={TRIAL_UNIT.format(name)}", recover_option)
     try:
         refuse_second_trial(name)
         Path(RUN).mkdir(mode=0o700, exist_ok=True)
@@ -33,6 +33,13 @@ def run_trial(name: str, arguments: tuple[str, ...]) -> int:
         print(json.dumps({"error": str(error)}), flush=True)
         return FAILED
     return 0
+
+
+def start_follower(name: str, update_id: str) -> None:
+    """Start the action `follow` in a transient unit."""
+    _run_command(
+        "systemd-run", "--quiet", "--collect", "--no-block", "--nice=10", *PROGRAM, "follow", name, f"id={update_id}"
+    )
 
 
 def refuse_second_trial(name: str) -> None:
@@ -55,21 +62,16 @@ def _relay_progress(name: str, progress: Path) -> None:
         last_message = json.loads(lines[-1]) if lines else {}
         if has_ended and last_message.keys().isdisjoint(("result", "error")):
             problem = "the trial ended without a result, so the update is rolled back"
-            raise ProvisionError(f"{problem}. See journalctl --unit={_unit_name(name)}")
+            raise ProvisionError(f"{problem}. See journalctl --unit={TRIAL_UNIT.format(name)}")
         if has_ended or last_message.get("result", {}).get("verdict") == "proven":
             return
         time.sleep(POLL_S)
 
 
 def _is_trial_running(name: str) -> bool:
-    state = _run_command("systemctl", "show", "--property=ActiveState", "--value", "--", _unit_name(name))
+    state = _run_command("systemctl", "show", "--property=ActiveState", "--value", "--", TRIAL_UNIT.format(name))
     return state.strip() not in ("inactive", "failed")
 
 
 def _run_command(*command: str) -> str:
     return run(*command, most_s=SYSTEMD_S, kind=ProvisionError)
-
-
-def _unit_name(name: str) -> str:
-    """Return the name of the transient systemd unit in which the group's trial runs."""
-    return f"picluster-update-{name}.service"

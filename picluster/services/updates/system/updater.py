@@ -21,6 +21,7 @@ from pathlib import Path
 from picluster.agent.requests import UpdateEnded
 from picluster.agent.system.control import ask
 from picluster.core.conditions.working import list_excused, observe_containers
+from picluster.core.model.serialization import to_plain
 from picluster.core.model.service_notes import note_path, seed_note_name
 from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import ServiceView
@@ -32,8 +33,19 @@ from picluster.provision.remote.places import locate_in_volume
 from picluster.runtime.layer_places import is_replaced_by_update
 from picluster.services.health.home_pages import WorkingPage
 from picluster.services.updates.addresses import move_to_present_address
-from picluster.services.updates.node_paths import PREPARED
-from picluster.services.updates.record import DataState, Phase, Side, TrialEnding, TrialOptions, TrialResult, UpdateRecord
+from picluster.services.updates.node_paths import ANSWER, PREPARED
+from picluster.services.updates.record import (
+    DataState,
+    Phase,
+    Side,
+    TrialEnding,
+    TrialEvent,
+    TrialMessage,
+    TrialOptions,
+    TrialResult,
+    UpdateRecord,
+)
+from picluster.services.updates.remote.trials import Answer
 from picluster.services.updates.system.agent_calls import (
     ADDRESS_LEFT,
     AGENT,
@@ -74,6 +86,10 @@ QUIET_S = 900.0
 EXECUTOR_S = 10.0
 """A container that the executor has not taken up by then cannot start here, which the trial finds out."""
 POLL_S = 0.2
+ANSWER_POLL_S = 0.02
+CONTROLLER_S = 20.0
+"""A controller that does not answer for this long is gone."""
+SEEN_S = 5.0
 
 
 class Updater:
@@ -85,14 +101,38 @@ class Updater:
         self._list_volume_data = partial(list_volume_data, place=place)
         self._agent = agent
 
-    def _announce_outcome(self, update: UpdateRecord, outcome: str, *, is_undone: bool = False) -> None:
+    def _announce_outcome(
+        self, update: UpdateRecord, outcome: str, *, is_undone: bool = False, is_watched: bool = False
+    ) -> None:
         """Tell the agent how the update has ended, for its events. `outcome` completes the sentence "the update of NAME …".
 
-        An agent that does not answer is ignored.
+        An agent that does not answer is ignored. Only an answer shows that a watching owner is still there: the connection
+        to a closed laptop seems to be open.
         """
         text = f"the {'rollback' if update.rolls_back else 'update'} of {_describe_subject(update)} {outcome}"
+        is_seen = is_watched and self._ask_controller(TrialMessage(text, TrialEvent.ENDED), SEEN_S) is Answer.YES
         with suppress(ControlError):
-            ask(self._agent, UpdateEnded(update.changed[0], text, is_undone))
+            ask(self._agent, UpdateEnded(update.changed[0], text, is_undone, is_seen))
+
+    def _ask_controller(self, question: TrialMessage, most_s: float) -> Answer | None:
+        file = self._files.runtime_path(ANSWER)
+        deadline_s = time.monotonic() + most_s
+        with suppress(OSError):  # a full /run must not keep the agent from being told
+            file.unlink(missing_ok=True)
+            self._files.append_progress(to_plain(question))
+            while not file.exists() and time.monotonic() < deadline_s:
+                time.sleep(ANSWER_POLL_S)
+            return Answer(file.read_text(encoding="ascii"))
+        return None
+
+    def _await_other_nodes(self) -> None:
+        """Raises ProvisionError unless they have staged the update. It then stays staged, and the old version runs on."""
+        question = TrialMessage("waiting until the other Pis have the new version", TrialEvent.READY)
+        began_s = time.monotonic()
+        while (answer := self._ask_controller(question, CONTROLLER_S)) is Answer.NOT_YET:
+            time.sleep(min(2.0, (time.monotonic() - began_s) / 10 + ANSWER_POLL_S))
+        if answer is not Answer.YES:
+            raise ProvisionError("the trial has not begun, since the other Pis may lack the new version")
 
     def _report_progress(self, text: str) -> None:
         """Send a line of progress to the controller that follows the trial."""
@@ -216,10 +256,15 @@ class Updater:
                     self._files.conclude(update, Side.OLD)
                 restart_services(_list_users_of_moved_proxy(earlier, services))
                 self._announce_outcome(
-                    update, f"was not applied because its rehearsal failed: {rehearsal.reason}", is_undone=True
+                    update,
+                    f"was not applied because its rehearsal failed: {rehearsal.reason}",
+                    is_undone=True,
+                    is_watched=options.watched,
                 )
                 return rehearsal
             notes += rehearsal.notes
+        if options.gated:
+            self._await_other_nodes()
         volumes = () if reloads else zip(update.volumes, self._list_volume_data(update), strict=True)
         update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
@@ -273,9 +318,15 @@ class Updater:
         note."""
         from picluster.services.rehearsals.system.update_rehearsal import rehearse_update  # noqa: PLC0415  each start loads this module
 
+        def report_failure(reason: str, lines: tuple[str, ...]) -> None:
+            text = f"the new version failed in its rehearsal: {reason}"
+            self._files.append_progress(to_plain(TrialMessage(text, TrialEvent.REHEARSAL_FAILED, lines)))
+
         self._report_progress(f"rehearsing the new version of {_describe_subject(update)} on a snapshot of its data")
         try:
-            return rehearse_update(update, self._report_progress, working_pages, is_awaited=not options.unattended)
+            return rehearse_update(
+                update, self._report_progress, working_pages, report_failure, is_awaited=not options.unattended
+            )
         except ERRORS as error:
             return TrialResult(TrialEnding.IDLE, notes=(f"{_describe_subject(update)} could not be rehearsed: {error}",))
 
@@ -342,7 +393,7 @@ class Updater:
         lines = read_last_log_lines(unit or services[0].unit, update.proven_s)
         notes, problem = self._undo(earlier if update.app else services, baseline, undo_trials, reason)
         notes += [f"the earlier version does not work either: {problem}"] if problem else []
-        self._announce_outcome(update, f"was rolled back: {reason}", is_undone=True)
+        self._announce_outcome(update, f"was rolled back: {reason}", is_undone=True, is_watched=options.watched)
         if reason == ADDRESS_LEFT or (
             self._files.read_open_update() is not None and any(volume.mirrored for volume in update.volumes)
         ):
@@ -371,7 +422,8 @@ class Updater:
         verb = "answers" if any(trial.ask for trial in trials) else "runs"
         watch_s = max((trial.watch_s for trial in trials if not trial.has_passed), default=0)
         watch = f"; watching it for {watch_s:g} s and rolling back if it fails" if watch_s else ""
-        self._report_progress(f"the new version of {_describe_subject(update)} {verb}{watch}")
+        text = f"the new version of {_describe_subject(update)} {verb}{watch}"
+        self._files.append_progress(to_plain(TrialMessage(text, TrialEvent.LIVE, watch_s=watch_s)))
 
     def _switch_containers(self, update: UpdateRecord, side: Side, services: Sequence[Service]) -> Sequence[Service]:
         """Give the node's inventory the containers of the old or the new version, and wait until the agent follows it.

@@ -1,0 +1,1 @@
+"""What the controller asks a node beside a running trial."""
