@@ -140,8 +140,10 @@ class UpRun:
                 return self._fetch_images_and_apply(agreed, limit)
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
 
-    def _plan(self, inventory: Inventory, content: bytes, limit: Sequence[str]) -> PlannedRound:
-        up = self._create_provisioner(inventory, content)
+    def _plan(
+        self, inventory: Inventory, content: bytes, limit: Sequence[str], *, reuses_facts: bool = False
+    ) -> PlannedRound:
+        up = self._create_provisioner(inventory, content, reuses_facts=reuses_facts)
         return PlannedRound(inventory, content, up, up.survey(select_nodes(inventory, limit), self._settings.only))
 
     def _plan_with_placeholders(self, limit: Sequence[str]) -> PlannedRound:
@@ -180,7 +182,7 @@ class UpRun:
         has_waited = planned.up.await_open_updates(planned.survey)
         if not (self._builds.outdated or has_waited):
             return planned
-        real = self._plan(*self._read_inventory(), limit)
+        real = self._plan(*self._read_inventory(), limit, reuses_facts=not has_waited)
         is_same = (real.inventory, real.content) == (planned.inventory, planned.content)
         plan = real.survey.plan
         is_same = is_same and (plan.refusals, plan.reverted_services) == (shown.refusals, shown.reverted_services)
@@ -197,7 +199,7 @@ class UpRun:
         if not has_new_images or self._settings.dry_run:
             return planned
         self._images.keep(self._images.notes)
-        return self._plan(*self._read_inventory(), limit)
+        return self._plan(*self._read_inventory(), limit, reuses_facts=True)
 
     def _offer_passwordless_sudo(self, inventory: Inventory) -> bool:
         session = self._session
@@ -295,8 +297,10 @@ class UpRun:
         report = up.apply(survey, with_reboots=self._settings.reboot, new=new)
         return replace(report, took_s=self._session.pool.working_s() - began_s)
 
-    def _create_provisioner(self, inventory: Inventory, content: bytes) -> ClusterProvisioner:
-        return self._provisioners.create(self._settings, inventory, content, self._own_text, self._inventory)
+    def _create_provisioner(self, inventory: Inventory, content: bytes, *, reuses_facts: bool = False) -> ClusterProvisioner:
+        return self._provisioners.create(
+            self._settings, inventory, content, self._own_text, self._inventory, reuses_facts=reuses_facts
+        )
 
     def _confirm(self, question: str) -> bool:
         """End the progress display, and return whether a trial may run on data that cannot be rolled back."""

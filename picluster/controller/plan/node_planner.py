@@ -26,6 +26,7 @@ Images = Callable[[Mapping[str, Facts]], Mapping[str, Mapping[str, NodeImage | s
 available."""
 Software = Callable[[Mapping[str, Facts]], Mapping[str, tuple[Blob, ...]]]
 """Returns the wheels that run on each of these nodes, by name. Raises ProvisionError if some are not available."""
+RECENT_FACTS_S = 30.0
 
 
 def build_follow_up_question(
@@ -92,6 +93,7 @@ class _AnsweredQuestion:
     question: FactsQuery
     now_s: float
     """When the answer came."""
+    facts: Facts
 
 
 class NodePlanner:
@@ -107,19 +109,32 @@ class NodePlanner:
         self._images: dict[str, Mapping[str, NodeImage | str]] = {}
         self._wheels: dict[str, tuple[Blob, ...]] = {}
         self._asked: dict[str, _AnsweredQuestion] = {}
+        self._inherited: dict[str, _AnsweredQuestion] = {}
         self._facts: dict[str, Facts] = {}
+
+    def inherit_facts(self, earlier: NodePlanner) -> None:
+        """Make the first plan from the other planner's facts, as far as they are recent. No node may have been changed."""
+        self._inherited = dict(earlier._asked)
 
     def gather(self, node: Node, ask: Callable[[FactsQuery], Facts]) -> Facts:
         """Ask the node for the facts that its plan needs, twice if the first answer calls for more, and remember the
         request."""
         earlier = self._asked.get(node.name)
         question = earlier.question if earlier else build_fact_question(self._inventory, node, self._material)
+        known = self._inherited.pop(node.name, None)
+        if (
+            known
+            and 0 <= time.time() - known.now_s < RECENT_FACTS_S
+            and not build_follow_up_question(self._inventory, node, self._material, known.facts, known.question)
+        ):
+            self._asked[node.name] = known
+            return known.facts
         facts = ask(question)
         follow_up = build_follow_up_question(self._inventory, node, self._material, facts, question)
         if follow_up is not None:
             question = follow_up
             facts = ask(follow_up)
-        self._asked[node.name] = _AnsweredQuestion(question, time.time())
+        self._asked[node.name] = _AnsweredQuestion(question, time.time(), facts)
         return facts
 
     def prepare(self, facts: Mapping[str, Facts]) -> None:

@@ -52,10 +52,18 @@ class ProvisionerFactory:
         self._erasure = erasure
         self._output = output
         self._confirm = confirm
+        self._last_planner: NodePlanner | None = None
         self._had_data = (session.path.with_suffix(".secrets") / HAD_DATA).exists()
 
     def create(
-        self, settings: UpSettings, inventory: Inventory, content: bytes, own_text: bytes, own: Inventory
+        self,
+        settings: UpSettings,
+        inventory: Inventory,
+        content: bytes,
+        own_text: bytes,
+        own: Inventory,
+        *,
+        reuses_facts: bool = False,
     ) -> ClusterProvisioner:
         """Return the object that surveys and changes the nodes for this inventory, with its planner and its guard of edits.
 
@@ -69,6 +77,9 @@ class ProvisionerFactory:
         wheels = partial(self._fetch_wheels, settings.wheels)
         for_nodes = settings.installed_files.merge_into(material)
         planner = NodePlanner(inventory, for_nodes, wheels, images)
+        if reuses_facts and self._last_planner:
+            planner.inherit_facts(self._last_planner)
+        self._last_planner = planner
         allowed = settings.allow_downgrade
         updates = self._configure_updates(settings, inventory)
         pool = self._session.pool
