@@ -51,11 +51,10 @@ def set_up_cluster(
     if not settings.names:
         refuse_sites_without_login(inventory)
     awaited = {} if settings.wait_s is None else mark_all_as_missing(nodes)
+    watcher = choose_watcher(nodes, quiet=settings.json, verbose=settings.verbose, is_brief=not awaited)
     with (
         nullcontext() if settings.dry_run else lock_cluster(path, "up"),
-        open_session(
-            path, inventory, choose_watcher(nodes, quiet=settings.json, verbose=settings.verbose), awaited, connector
-        ) as session,
+        open_session(path, inventory, watcher, awaited, connector) as session,
     ):
         prepare(session)
         if any(app.origin for app in apps_of(inventory).values()) or any(node.new_address for node in nodes):

@@ -175,7 +175,7 @@ class UpRun:
             from picluster.services.builds.commands.build_run import BuildRun  # noqa: PLC0415  most runs build nothing
 
             self._session.watcher.clear_display()
-            run = BuildRun(self._session, self._images, is_quiet=self._settings.json)
+            run = BuildRun(self._session, self._images, is_quiet=self._settings.json, is_verbose=self._settings.verbose)
             needed = self._builds.list_needed(shown)
             (run.build_what_is_possible if self._settings.is_recovery else run.build_and_pin)(needed)
             self._settings = replace(self._settings, rebuilds=False)

@@ -83,7 +83,8 @@ def add_update_results(
 
     `hidden` says by app which changed files its mounts hide. Such an app gets no ✓.
     """
-    failures = ["\n".join((ending.failure, *ending.notes)) for ending in endings if ending.failure]
+    failed = [ending for ending in endings if ending.failure]
+    failures = ["\n".join((ending.failure, *ending.notes)) for ending in failed]
     unreported = dict(hidden or {})
     lines = []
     for ending in (ending for ending in endings if not ending.failure):
@@ -94,4 +95,8 @@ def add_update_results(
         lines += [f"    {note}" for note in (*found, *notes)]
     for app, texts in unreported.items():
         lines += [f"! {app} does not see all of your changes", *(f"    {text}" for text in texts)]
-    return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines), failed_updates=tuple(failures))
+    undone = tuple(text for ending, text in zip(failed, failures, strict=True) if ending.is_undone)
+    told = {f"{ending.subject} is at {ending.address}" for ending in endings if ending.is_announced}
+    page = "\n".join(line for line in report.page.splitlines() if line not in told)
+    report = replace(report, updates=tuple(lines), failed_updates=tuple(failures), undone_updates=undone, page=page)
+    return replace(report, troubles=(*failures, *report.troubles))

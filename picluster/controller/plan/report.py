@@ -65,6 +65,8 @@ class Report:
     not_moved: tuple[str, ...] = ()
     failed_updates: tuple[str, ...] = ()
     """The troubles that come from failed updates, which a later look at the cluster would not find again."""
+    undone_updates: tuple[str, ...] = ()
+    """Those of them whose cause is the new version, and that quote its output."""
     tasks: tuple[str, ...] = ()
     """Lines about what the owner has to change for old addresses."""
     floated: tuple[str, ...] = ()
@@ -88,6 +90,11 @@ class Report:
     def changed(self) -> bool:
         """Whether a node was changed or rebooted, or an app has moved in."""
         return bool(self.moved) or any(node.changes or node.rebooted for node in self.nodes)
+
+    @property
+    def is_good_deployment(self) -> bool:
+        """Whether apps were updated, none is new, and all is well."""
+        return bool(self.updates) and self.exit_code == 0 and not (self.takeovers or self.moved or self.not_moved)
 
     @property
     def exit_code(self) -> int:

@@ -24,8 +24,12 @@ def format_report(report: Report, apps: Collection[str] = (), *, verbose: bool =
     holders = report.standing.holders if report.standing and not (is_crowded and app_lines) else {}
     unreached = {report.standing.describe_unheard(node.node) for node in report.failed if report.standing}
     troubles = [trouble for trouble in report.troubles if verbose or trouble not in unreached]
+    nodes = report.nodes
+    if report.is_good_deployment and not verbose:
+        nodes = tuple(filter(_has_remark, nodes))
+        holders = {}
     lines = [
-        *_format_nodes(report.nodes, merges=is_crowded),
+        *_format_nodes(nodes, merges=is_crowded),
         *_describe_holders({name: node for name, node in holders.items() if node and (verbose or name not in apps)}),
         *app_lines,
         *filter(None, [report.page]),
@@ -33,6 +37,10 @@ def format_report(report: Report, apps: Collection[str] = (), *, verbose: bool =
         *(f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*troubles, *report.unmet)),
     ]
     return [*put_problems_last(lines), _summarize(report)]
+
+
+def _has_remark(node: NodeReport) -> bool:
+    return bool(node.text or node.rebooted or node.awaits_reboot)
 
 
 def _describe_successors(report: Report) -> list[str]:
@@ -54,9 +62,7 @@ def _describe_holders(holders: Mapping[str, str]) -> list[str]:
 
 def _format_nodes(nodes: Sequence[NodeReport], *, merges: bool) -> list[str]:
     for state in (State.NOTHING, State.CHANGED) if merges else ():
-        if plain := [
-            node for node in nodes if node.state is state and not (node.text or node.rebooted or node.awaits_reboot)
-        ]:
+        if plain := [node for node in nodes if node.state is state and not _has_remark(node)]:
             names = ", ".join(node.node for node in plain)
             merged = NodeReport(names, state, max(node.took_s for node in plain), sum(node.changes for node in plain))
             nodes = [merged, *(node for node in nodes if node not in plain)]
@@ -96,7 +102,7 @@ def suggest_next_commands(
     commands = []
     if report.fresh_nodes and not failed:
         return [f"To set up {join_with_and(report.fresh_nodes)} too: picluster up{inventory}"]
-    if report.troubles and not failed:
+    if {*report.troubles} - {*report.undone_updates} and not failed:
         commands += [
             f"To find the cause: picluster doctor{inventory_option}",
             f"To read the logs: picluster logs{inventory_option}",
@@ -114,7 +120,7 @@ def suggest_next_commands(
         commands.append(f"To see what else is affected: picluster doctor{inventory_option}")
     if any(node.awaits_reboot for node in report.nodes):
         commands.append(f"To reboot one Pi at a time: picluster up{inventory} --reboot")
-    if report.exit_code == 0 and report.changed and not report.not_moved:
+    if report.exit_code == 0 and report.changed and not (report.not_moved or report.is_good_deployment):
         commands.append(f"To see the cluster live: picluster watch{inventory}")
     return commands
 

@@ -20,6 +20,7 @@ from picluster.provision.nodes.progress_table import ProgressTable
 COLOURS = (36, 33, 35, 32, 34, 96, 93, 95)
 """The colours of the nodes' names before their lines, in turn (ECMA-48 SGR)."""
 SLOW_LOGIN_S = 1.0
+BRIEF_S = 2.0
 
 
 class QuietWatcher:
@@ -93,18 +94,45 @@ class InterruptReporter(QuietWatcher):
 
 
 class LogWatcher(InterruptReporter):
-    """Prints a few lines for a log: each stage of a node once, and a step only after a long silence, unless `verbose`."""
+    """Prints a few lines for a log: each stage of a node once, and a step only after a long silence, unless `verbose`.
 
-    def __init__(self, nodes: Sequence[Node], *, verbose: bool = False, now_s: Callable[[], float] = time.monotonic) -> None:
+    One that `is_brief` leaves out the stages that end within `BRIEF_S`.
+    """
+
+    def __init__(
+        self,
+        nodes: Sequence[Node],
+        *,
+        verbose: bool = False,
+        is_brief: bool = False,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
         super().__init__(nodes)
         self._verbose = verbose
         self._now_s = now_s
         self._repetitions = RepetitionFilter(now_s)
         self._logged_s = now_s()
         self._last_text_by_node: dict[str, str] = {}
+        self._is_brief = is_brief and not verbose
+        self._held: dict[str, tuple[Progress, float]] = {}
+        """The stage of each node that is not logged yet, and when it began."""
 
     def handle_progress(self, progress: Progress) -> None:
         super().handle_progress(progress)
+        earlier = self._held.pop(progress.node, None)
+        if self._is_brief and progress.kind is ProgressKind.STAGE:
+            self._held[progress.node] = earlier if earlier and earlier[0] == progress else (progress, self._now_s())
+        else:
+            self._log(progress)
+
+    def tick(self) -> None:
+        super().tick()
+        for node, (progress, began_s) in list(self._held.items()):
+            if self._now_s() >= began_s + BRIEF_S:
+                del self._held[node]
+                self._log(progress)
+
+    def _log(self, progress: Progress) -> None:
         text = self._format_progress(progress)
         if not text or self._last_text_by_node.get(progress.node) == progress.text:
             return
@@ -184,9 +212,11 @@ class JournalLines(PrefixedOutput):
         )
 
 
-def choose_watcher(nodes: Sequence[Node], *, quiet: bool = False, verbose: bool = False) -> QuietWatcher:
+def choose_watcher(
+    nodes: Sequence[Node], *, quiet: bool = False, verbose: bool = False, is_brief: bool = False
+) -> QuietWatcher:
     """Return the watcher that shows progress: a silent one if `quiet`, a live display on a terminal, and otherwise log
     lines."""
     if quiet:
         return QuietWatcher(nodes)
-    return LiveWatcher(nodes) if can_redraw(sys.stderr) else LogWatcher(nodes, verbose=verbose)
+    return LiveWatcher(nodes) if can_redraw(sys.stderr) else LogWatcher(nodes, verbose=verbose, is_brief=is_brief)

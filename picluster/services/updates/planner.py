@@ -15,6 +15,7 @@ from picluster.core.model.inventory import MAX_INVENTORY_BYTES
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.groups import ServiceGroup, group_services_by_data
+from picluster.inventory.images.builds import is_built_image
 from picluster.inventory.stored import StoredInventory, read_installed
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import file_text_of
@@ -62,7 +63,10 @@ def describe_effects(
 
 
 def _describe_new_version(update: Update, facts: Mapping[str, Facts]) -> Iterator[str]:
-    if names := list(dict.fromkeys(step.service for step in update.list_steps() if isinstance(step, LoadImage))):
+    images = [step for step in update.list_steps() if isinstance(step, LoadImage)]
+    if images and all(is_built_image(step.reference) and not step.parts for step in images):
+        return  # the plan says that they are built
+    if names := list(dict.fromkeys(step.service for step in images)):
         yield f"{join_with_and(names)} {'gets a new image' if len(names) == 1 else 'get new images'}"
     elif not any(_is_running(service, facts[node]) for service in update.changed for node in update.changes):
         yield f"{update.subject} gets a new version"

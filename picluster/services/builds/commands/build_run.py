@@ -8,9 +8,11 @@ import re
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import TypeVar
 
 from picluster.core.console.dialogue import show_message, show_progress
+from picluster.core.console.log_lines import clean_log_line
 from picluster.core.measures import MEGABYTE
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import ImageError, PiclusterError
@@ -19,6 +21,7 @@ from picluster.provision.facts import FactsQuery
 from picluster.provision.node_context import NodeImage
 from picluster.provision.nodes.node_client import LabelledStep, apply_steps, ask_facts
 from picluster.provision.nodes.pool import Outcome
+from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.remote.steps.apt import InstallPackages
 from picluster.provision.remote.steps.files import MakeDirectory
@@ -35,14 +38,16 @@ from picluster.services.system.image_registry import layer_directory
 from picluster.volumes.install.volume_space import spare_bytes
 
 Value = TypeVar("Value")
-LAST_LINES = 10
+LAST_LINES = 30
 SURVEY_S = 300.0
 TERMINAL_CODE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 READS_CONTEXT = re.compile(r"\s*(COPY|ADD)\s", re.IGNORECASE)
 
 
 class BuildRun:
-    def __init__(self, session: Session, images: ContainerImages, *, is_quiet: bool) -> None:
+    def __init__(self, session: Session, images: ContainerImages, *, is_quiet: bool, is_verbose: bool = False) -> None:
+        """A build's output stays on the screen only if it fails, or if the run `is_verbose`."""
+        self._is_verbose = is_verbose
         self._session = session
         self._images = images
         self._is_quiet = is_quiet
@@ -86,19 +91,22 @@ class BuildRun:
             uses_cache=outdated.cause is not Cause.FORCED,
             generation=_choose_generation(outdated),
         )
-        self._say(f"building {name} on {node}")
+        self._session.watcher.handle_progress(Progress(node, ProgressKind.STAGE, f"building {name}"))
+        show_output = partial(self._show_output, node, name)
         self._last_lines.clear()
         began_s = time.monotonic()
         outcome = self._run(
             [node],
-            lambda shell: build_on_node(shell, job, survey, layer_directory(), self._show_output, self._show_progress),
+            lambda shell: build_on_node(shell, job, survey, layer_directory(), show_output, self._show_progress),
         )[node]
         if not isinstance(outcome.value, BuiltImage):
             reason = _explain_failure(outcome)
             lines = (f"    {line}" for line in self._last_lines)
             raise PiclusterError("\n".join((f"{node} could not build {name}, so nothing has changed: {reason}", *lines)))
         is_same = outdated.present is not None and outdated.present.number == outcome.value.number
-        self._say(f"✓ built {name} in {time.monotonic() - began_s:.0f} s{'; its image is unchanged' if is_same else ''}")
+        self._session.watcher.handle_progress(Progress(node, ProgressKind.ENDED, ""))
+        if is_same or self._is_verbose:
+            self._say(f"✓ built {name} in {time.monotonic() - began_s:.0f} s{'; its image is unchanged' if is_same else ''}")
         return outcome.value
 
     def _fetch_bases(self, outdated: OutdatedImage) -> Iterator[NodeImage]:
@@ -177,10 +185,15 @@ class BuildRun:
         self._session.watcher.clear_display()
         return outcomes
 
-    def _show_output(self, text: str) -> None:
+    def _show_output(self, node: str, name: str, text: str) -> None:
         if line := TERMINAL_CODE.sub("", text).rpartition("\r")[2]:
             self._last_lines.append(line)
-            self._say(f"    {line}")
+            if self._is_verbose:
+                self._session.pool.prompts.emit(Progress(node, ProgressKind.NOTE, f"    {line}"))
+            else:
+                self._session.pool.prompts.emit(
+                    Progress(node, ProgressKind.STEP, f"building {name}: {clean_log_line(line)}")
+                )
 
     def _say(self, text: str) -> None:
         if not self._is_quiet:
