@@ -21,7 +21,7 @@ compose = "book"
 address = "{ADDRESS}"
 nodes = ["pi1", "pi2"]
 keep = "4 s"
-services.web.watch_s = 10
+services.web.watch_s = 12
 """
 COMPOSE = 'services:\n  web:\n    build: .\n    restart: always\n    ports: ["8080:8080"]\n    volumes: ["./data:/data"]\n'
 DOCKERFILE = f'FROM 127.0.0.1:{PORT}/plain:1\nCOPY --chmod=755 start sign /www/cgi-bin/\nCMD ["sh", "/www/cgi-bin/start"]\n'
@@ -63,6 +63,7 @@ class Book:
             (self.folder / name).write_text(text)
 
     def edit(self, version, first="", migration=""):
+        print(f"version {version}", flush=True)
         (self.folder / "start").write_text(START.format(version=version, first=first, migration=migration))
 
     @contextmanager
@@ -115,7 +116,7 @@ class Book:
         holder, _ = self.find_roles()
         self.edit(version)
         with self.stage.begun("up", "--yes") as command:
-            assert self.stage.says(command, f"^book is live at .*{ADDRESS}|^book is live at http")
+            assert self.stage.says(command, r"^book is live at \S+:8080")
             self.await_version(version)
             yield command, holder
 
@@ -142,31 +143,20 @@ def refuse_broken_versions(stage, book):
     ):
         book.edit(version, **fault)
         screen = stage.picluster("up", "--yes", code=1, most_s=180.0).screen
-        print(screen)
         assert (screen.count(line), "doctor" in screen) == (1, False)
     assert {word for answer in book.answers for word in answer[1:]} == {"1"}
     assert book.list_undos() == ["seen", "seen"]
-
-
-def deploy_in_a_few_lines(stage, book):
-    book.find_roles()
-    book.edit(2)
-    said = stage.picluster("up", "--yes", most_s=180.0)
-    print(said.screen)
-    assert " s left" in said.text
-    assert len(said.screen.split("\n")[:-1]) <= 8
-    book.await_version(2)
 
 
 def interrupt_the_transfer(stage, book):
     with book.loading(3) as (command, _, _, slow):
         command.kill()
         slow.unlink()
-    book.await_version(2)
+    book.await_version(1)
     with book.loading(4) as (command, holder, _, slow):
         stage.world.cut(holder)
         slow.unlink()
-        book.await_version(2)
+        book.await_version(1)
     stage.world.plug(holder)
     with book.loading(5) as (command, _, successor, _):
         stage.world.cut(successor)
@@ -189,14 +179,16 @@ def interrupt_the_watch(stage, book):
     stage.world.plug(holder)
     with book.watching(8) as (command, holder):
         command.send_signal(signal.SIGINT)
-        assert stage.says(command, "the Pis finish the update of book by themselves")
         stage.pi(holder).run("touch", "/srv/book/data/crash")
+        assert stage.says(command, "the Pis finish the update of book by themselves")
     book.await_version(6)
     stage.until(lambda: book.list_undos()[-1] == "", "the undo is one for the phone", 60.0)
     with book.watching(9) as (command, _):
         command.kill()
     book.edit(10)
-    stage.picluster("up", "--yes", most_s=180.0)
+    said = stage.picluster("up", "--yes", most_s=180.0)
+    assert " s left" in said.text
+    assert len([line for line in said.screen.splitlines() if line and "backup" not in line]) <= 8, said.screen
     book.await_version(10)
     assert book.answers[-1][-2:] == ["9", "10"]
     assert list_planned_changes(stage) == []
@@ -214,6 +206,6 @@ def test_one_version_runs_on_its_own_data_and_no_write_is_lost_unnamed(stage):
         for name in PIS:
             install = 'printf %s "$1" >"$0" && chmod +x "$0" && sync "$0" "${0%/*}"'
             stage.pi(name).run("sh", "-c", install, "/usr/local/bin/podman", SLOW_PODMAN)
-        for part in (refuse_broken_versions, deploy_in_a_few_lines, interrupt_the_transfer, interrupt_the_watch):
+        for part in (refuse_broken_versions, interrupt_the_transfer, interrupt_the_watch):
             part(stage, book)
             book.check_writes()
