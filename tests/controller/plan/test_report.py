@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from picluster.agent.clients.health import ClusterHealth
+from picluster.controller.plan.node_results import add_update_results
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.plan.report_text import format_report
+from picluster.controller.plan.report_text import format_report, suggest_next_commands
 from picluster.core.texts.app_table import AppRow
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.progress_table import ProgressTable
+from picluster.services.updates.rollout import UpdateOutcome
 
 WELL = ClusterHealth({}, {"web": "pi1"}, needed=2, accounts=3)
 NOTHING = NodeReport("pi1", State.NOTHING, 0.4)
@@ -126,3 +128,20 @@ def test_time_stands_still_when_a_node_has_ended() -> None:
     assert (row.elapsed_s(now[0]), row.is_running) == (2.0, False)
     ledger.record(Progress("pi1", ProgressKind.STEP, "again", 0, 1))
     assert (row.elapsed_s(now[0]), row.is_running) == (10.0, True)
+
+
+def report_on(outcome):
+    nodes = (NOTHING, NodeReport("pi2", State.CHANGED, 9.0, 6))
+    return add_update_results(Report(nodes, 20.0, WELL, page="wiki is at 192.0.2.50:80"), [outcome])
+
+
+def test_a_good_deployment_ends_with_two_lines():
+    report = report_on(UpdateOutcome(("wiki",), address="192.0.2.50:80", is_announced=True))
+    assert [*format_report(report), *suggest_next_commands(report, None)] == ["✓ wiki updated", "done in 20.0 s"]
+    assert len(format_report(report, verbose=True)) == 5
+    assert "wiki is at 192.0.2.50:80" in format_report(report_on(UpdateOutcome(("wiki",), address="192.0.2.50:80")))
+
+
+def test_a_broken_version_does_not_send_the_owner_to_the_doctor():
+    assert suggest_next_commands(report_on(UpdateOutcome(("wiki",), failure="it crashed", is_undone=True)), None) == []
+    assert "doctor" in suggest_next_commands(report_on(UpdateOutcome(("wiki",), failure="it did not finish")), None)[0]

@@ -99,7 +99,7 @@ def deploy_on_debian_12(stage, developer):
     assert developer.list_builders() == []
     pi2 = stage.pi("pi2")
     pi2.run("systemd-run", "--unit=busy", "flock", "/run/picluster-build.lock", "sleep", "infinity")
-    assert "Successfully installed numerals" in developer.asks(f"{up} --yes", 0, most_s=600.0)
+    assert "Successfully installed numerals" in developer.asks(f"{up} --yes --verbose", 0, most_s=600.0)
     pi2.run("systemctl", "stop", "busy")
     developer.await_page("hello ")
     assert (developer.visit("/sign"), developer.list_builders(), len(developer.read_image_ids())) == ("hello I", ["pi1"], 1)
@@ -110,7 +110,7 @@ def change_a_line(developer):
     developer.edit("app.py", '"hello"', '"welcome"')
     assert "STEP" not in developer.asks("up", 0, answers=[(QUESTION, "n")])
     assert developer.read_pins() == pins
-    said = developer.asks("up", 0, answers=[(QUESTION, "y")])
+    said = developer.asks("up --verbose", 0, answers=[(QUESTION, "y")])
     assert "Using cache" in said
     assert (developer.visit(), len(developer.read_image_ids())) == ("welcome I", 1)
     assert developer.list_changes() == []
@@ -124,7 +124,7 @@ def break_and_interrupt_builds(stage, developer):
     find = "grep -las 'sleep.432[1]' /proc/[0-9]*/cmdline | cut -d/ -f3"
     show = f"for p in $({find}); do cat /proc/$p/cgroup /proc/$p/oom_score_adj; cut -d' ' -f19 /proc/$p/stat; done"
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a run in the background would pass on that it ignores it
-    with stage.begun("up", "--yes") as command:
+    with stage.begun("up", "--yes", "--verbose") as command:
         assert stage.says(command, "the 42nd line")
         limits = stage.pi("pi1").run("sh", "-c", show)
         command.send_signal(signal.SIGINT)

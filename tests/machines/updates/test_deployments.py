@@ -100,7 +100,7 @@ class Shop:
         said, restarted = self.run("up --yes")
         [announced] = re.findall(r"((?:shop-\w+(?:,| and)? )+)are unavailable while they restart", said)
         assert set(re.findall(r"shop-\w+", announced)) == restarted
-        assert re.search(r"shop is at \S+:8080", said)
+        assert re.search(r"shop is (live )?at \S+:8080", said)
         return restarted
 
 

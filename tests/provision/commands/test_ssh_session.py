@@ -294,3 +294,15 @@ def test_two_controllers_exclude_each_other(nowhere: Path) -> None:
     )
     assert done.returncode == 2
     assert "anna@laptop (picluster up) has been running here since" in done.stderr
+
+
+def test_a_brief_log_has_only_notes_and_the_stages_that_last(capsys):
+    second = 0
+    watcher = LogWatcher(nodes_of("pi1"), is_brief=True, now_s=lambda: second)
+    for second, text in enumerate(("asking", "applying", "rehearsing", "rehearsing", "rehearsing")):  # noqa: B007  it is the clock
+        watcher.handle_progress(Progress("pi1", ProgressKind.STAGE, text))
+        watcher.tick()
+    watcher.handle_progress(Progress("pi1", ProgressKind.NOTE, "wiki is live"))
+    watcher.handle_progress(Progress("pi1", ProgressKind.STAGE, "watching", farewell="the Pis go on"))
+    watcher.report_interruption(["pi1"])
+    assert capsys.readouterr().err.splitlines() == ["pi1: rehearsing", "wiki is live", "", "the Pis go on"]

@@ -58,3 +58,12 @@ def test_the_picture_makes_room_when_it_is_left() -> None:
     assert shown.count("\x1b[2K") >= 4, "each of its lines is erased (ECMA-48 EL)"
     view.erase()
     assert output.getvalue() == shown, "it has been left already"
+
+
+def test_a_stage_of_known_length_is_counted_down():
+    now = [0.0]
+    table = ProgressTable(["pi1"], lambda: now[0])
+    table.record(Progress("pi1", ProgressKind.STAGE, "watching", lasts_s=15))
+    now[0] = 3.5
+    [line] = render_progress_rows(table, Frame(80))
+    assert "watching  12 s left" in "".join(segment.text for segment in line)

@@ -11,7 +11,7 @@ import pytest
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import builds_of
 from picluster.inventory.files import read_inventory
-from picluster.provision.commands.console import QuietWatcher
+from picluster.provision.commands.console import LogWatcher
 from picluster.provision.facts import Facts
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
@@ -58,7 +58,7 @@ def load(image, place):
     return Podman(place).run("podman", "pull", "--quiet", f"dir:{place}/image").strip()
 
 
-def deploy(node, script, *, is_forced=False):
+def deploy(node, script, *, is_forced=False, is_verbose=True):
     """Build what `up` would, and return the list of images."""
     (node.context / "app").write_text(script)
     path = node.place / "home.toml"
@@ -67,10 +67,10 @@ def deploy(node, script, *, is_forced=False):
     review = BuildReview(path, images)
     facts = {"pi1": Facts(architecture=ARCHITECTURE, packages={"podman": "4.3.1"})}
     review.review(builds_of(inventory).values(), inventory, facts, BuildScope([IMAGE], [IMAGE], is_forced))
-    watcher = QuietWatcher(inventory.nodes)
+    watcher = LogWatcher(inventory.nodes)
     with NodePool(lambda _node: node, Prompts(watcher)) as pool:
         session = SimpleNamespace(pool=pool, inventory=inventory, watcher=watcher)
-        BuildRun(session, images, is_quiet=False).build_and_pin(review.outdated)
+        BuildRun(session, images, is_quiet=False, is_verbose=is_verbose).build_and_pin(review.outdated)
     image = images.find_obtainable_image(IMAGE, facts["pi1"])
     assert load(image, Path(tempfile.mkdtemp(dir=node.place))) == image.number
     return json.loads(path.with_suffix(".images.json").read_text())
@@ -89,7 +89,9 @@ def test_only_a_new_image_changes_the_pin(node, capsys):
     assert json.loads((node.place / "home.images.json").read_text()) == first
 
     (node.context / "Dockerfile").write_text(f"{DOCKERFILE}# a comment\n")
-    commented = deploy(node, "echo one")
+    capsys.readouterr()
+    commented = deploy(node, "echo one", is_verbose=False)
+    assert "    STEP" not in capsys.readouterr().err
     assert [key for key in commented if commented[key] != first.get(key)] == [f"{IMAGE} source"]
     assert deploy(node, "echo one", is_forced=True)[f"{IMAGE} earlier"] == first[IMAGE]
 

@@ -93,6 +93,8 @@ class PlayedPi:
         self.starts = []
         """The service, its version, and the data that it found."""
         self.events = []
+        self.follower = None
+        """The arguments of the program that would follow the holder in the background."""
         self.journal = []
         self.backups = {}
         self.tags = set()
@@ -239,7 +241,7 @@ class PlayedPi:
             return lambda *names: str(self.node.locate(find_path(*names)))
 
         for name, value, *modules in (
-            ("time", self.clock, actions, agent_calls, data, trial_unit, units, updater),
+            ("time", self.clock, actions, agent_calls, data, program, trial_unit, units, updater),
             ("capture", self._capture, processes),
             ("ask", self._ask_agent, agent_calls, updater),
             ("fetch_local_status", self._report_status, agent_calls),
@@ -346,7 +348,7 @@ class PlayedPi:
             case CheckResult(problem=""):
                 unit.unhealthy_until_s = 0
             case UpdateEnded():
-                self.events.append("undone" if request.undone else "updated")
+                self.events.append("seen" if request.is_seen else "undone" if request.undone else "updated")
 
     def _report_status(self, _place):
         if not self.has_agent:
@@ -385,7 +387,7 @@ class PlayedPi:
             return capture(command, most_s, text=text)
         played = {
             "systemctl": lambda: self._systemctl(*words),
-            "systemd-run": lambda: self._run_trial_unit(words, options["property"].removeprefix("ExecStopPost=").split()),
+            "systemd-run": lambda: self._run_unit(words, options.get("property", "").removeprefix("ExecStopPost=").split()),
             "journalctl": lambda: self._read_journal(options),
             "picluster": lambda: self.backups.update(dict.fromkeys(words[1:], self.data)),
             "podman": lambda: self.tags.add(words[1]),
@@ -393,7 +395,10 @@ class PlayedPi:
         }
         return ProgramResult(0, played[name]() or "", "")
 
-    def _run_trial_unit(self, command, afterwards):
+    def _run_unit(self, command, afterwards):
+        if "follow" in command:
+            self.follower = command[len(PROGRAM) :]
+            return
         with suppress(Killed):
             self.run_program(*command[len(PROGRAM) :])
         assert self.run_program(*afterwards[len(PROGRAM) :])[0] == 0

@@ -171,7 +171,7 @@ def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
         rollout = rollout_with(Agents(cluster(once(), pi1={"version": release})), pool)
         rollout.update(group, offers, ending, rehearses=False, at_once=True)
     assert requests["pi1"] == on_holder
-    assert requests["pi2"] == (["stage wiki", "finish wiki new"] if updated else ["stage wiki"])
+    assert requests["pi2"] == (["stage wiki follow", "finish wiki new"] if updated else ["stage wiki follow"])
     assert ending.updated == list(updated)
     assert (f"{failing}: full" in "".join((ending.failure, *ending.notes))) is bool(failing)
     assert ("has its new version on pi1, but not yet on pi3" in ending.failure) is (failing == "pi3")

@@ -320,7 +320,7 @@ def test_a_successor_follows_when_the_data_has_arrived(pi, monkeypatch, arrives_
 
 @pytest.mark.parametrize("verdict", [TrialEnding.REFUSED, TrialEnding.PROVEN, None])
 def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, verdict):
-    def rehearse(_update, _report, _pages, *, is_awaited):
+    def rehearse(_update, _report, _pages, _on_failure, *, is_awaited):
         assert is_awaited
         if verdict is None:
             raise OSError("no room")
