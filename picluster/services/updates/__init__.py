@@ -6,6 +6,7 @@
     deployment  what nodes do before and after the updates                  on the controller
     rollout     stages an update on all nodes, tries it on one, concludes   on the controller
     requests    what the controller asks a node's program
+    remote      answers a running trial, and waits for one that an earlier command has left
     record      an update as a node stores it; `items` are its files, images and stamps
     trial       whether a new version works
     system      the node's part: its files, the data, and the program that changes both
