@@ -101,7 +101,7 @@ def run_older_image(_patch, has_flag):
 
 
 def roll_back_without_backup(patch, has_flag):
-    def ask_at_once(*arguments):
+    def ask_at_once(*arguments, **_options):
         raise StepReachedError(arguments[-1]("Continue?"))
 
     play_session(patch, rollback)
