@@ -92,9 +92,9 @@ class Book:
         holder = self.stage.settled("book-web", most_s=150.0).find_address("book").holder
         return holder, next(name for name in PIS if name != holder)
 
-    def list_undos(self):
-        """Return the reason of each undo, which says whether the owner has seen it at the terminal."""
-        return [event.get("reason") or "" for event in list_events(self.stage, "update-undone")]
+    def list_undos(self, text):
+        """Return the reason of each undo with this text, which says whether the owner has seen it at the terminal."""
+        return [event.get("reason") or "" for event in list_events(self.stage, "update-undone") if text in event["text"]]
 
     @contextmanager
     def loading(self, version):
@@ -145,7 +145,7 @@ def refuse_broken_versions(stage, book):
         screen = stage.picluster("up", "--yes", code=1, most_s=180.0).screen
         assert (screen.count(line), "doctor" in screen) == (1, False)
     assert {word for answer in book.answers for word in answer[1:]} == {"1"}
-    assert book.list_undos() == ["seen", "seen"]
+    assert book.list_undos("rehearsal") == ["seen", "seen"]
 
 
 def interrupt_the_transfer(stage, book):
@@ -182,7 +182,7 @@ def interrupt_the_watch(stage, book):
         stage.pi(holder).run("touch", "/srv/book/data/crash")
         assert stage.says(command, "the Pis finish the update of book by themselves")
     book.await_version(6)
-    stage.until(lambda: book.list_undos()[-1] == "", "the undo is one for the phone", 60.0)
+    stage.until(lambda: book.list_undos("was rolled back") == [""], "the undo is one for the phone", 60.0)
     with book.watching(9) as (command, _):
         command.kill()
     book.edit(10)
