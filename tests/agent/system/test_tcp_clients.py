@@ -1,5 +1,6 @@
 """Real TCP clients of a floating address, with a real kernel: they are found, woken up, and kept waiting."""
 
+import os
 import select
 import socket
 import subprocess
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.system import tcp_clients
-from picluster.agent.system.connection_queues import MOST_PACKETS
+from picluster.agent.system.connection_queues import MOST_PACKETS, ConnectionQueues
 from picluster.agent.system.tcp_clients import KernelClients
 from picluster.core.model.messages import TcpClient
 from tests.failover.system.scene import BOTH, FLOATING, Scene, tables
@@ -186,19 +187,37 @@ def test_a_client_that_has_waited_reaches_a_port_that_was_published_meanwhile():
 
 @pytest.mark.needs("root")
 @isolated
-def test_clients_are_refused_as_before_if_too_many_wait_and_the_queue_serves_again():
+def test_clients_that_find_the_queue_full_get_in_when_they_ask_again():
     with Scene() as scene:
         _keeper, clients = holding(scene)
         for _ in range(2):
             clients.keep_waiting(FLOATING, "home", [PORT])
             ends = [connecting(scene, FLOATING.address) for _ in range(MOST_PACKETS + 20)]
-            assert outcome(ends[-1])
             assert 0 < queued() <= MOST_PACKETS
             with listening():
                 clients.let_in("home")
-                assert outcome(ends[0]) == 0
+                assert (outcome(ends[0]), outcome(ends[-1])) == (0, 0)
             for client in ends:
                 client.close()
+
+
+@pytest.mark.needs("root")
+@isolated
+def test_the_proxy_of_the_same_node_waits_too_and_its_other_users_do_not():
+    with Scene() as scene, socket.socket() as proxy:
+        _keeper, _clients = holding(scene)
+        scene.pi.up("lo")
+        queues = ConnectionQueues(iter([os.getuid() + 1, os.getuid()]).__next__)
+        queues.keep_waiting(FLOATING, "home", [PORT])
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((str(FLOATING.address), PORT), PATIENCE_S)
+        queues.keep_waiting(FLOATING, "home", [PORT])
+        proxy.setblocking(False)
+        proxy.connect_ex((str(FLOATING.address), PORT))
+        until(queued, "it waits")
+        with listening():
+            queues.let_in("home")
+            assert outcome(proxy) == 0
 
 
 @pytest.mark.needs("nft")
