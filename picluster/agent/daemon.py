@@ -151,6 +151,7 @@ class Agent:
         self._connections = DeadConnections(ports.clients, self.messenger, self.member, self.placement)
         self._waiting_clients = WaitingClients(ports.clients, self.services.reporter, self.placement)
         self.services.on_first_answer = self._waiting_clients.let_in
+        self.services.orders.before_restart = self._waiting_clients.update_queues
         self._publisher = ServicePublisher(
             self.services,
             self.data,

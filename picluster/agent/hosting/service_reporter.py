@@ -114,18 +114,25 @@ class ServiceReporter:
         )
 
     def list_services_about_to_answer(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> list[Service]:
-        """Return the single-instance services whose address is held here, and that are starting, restarting or moving."""
-        held = (service for service in self._catalog.inventory.services if service.address in self._leases.held_addresses)
-        awaited = [
+        """Return the single-instance services whose address is held here, and that are starting, restarting or moving.
+
+        A restart counts from its order, since the program closes its port before the executor reports the stop. It also
+        counts for the services that need the restarted one.
+        """
+        held = [
             service
-            for service in held
-            if service.run is RunMode.ONCE and self._states.is_first_answer_pending(now_ns, service.name)
+            for service in self._catalog.inventory.services
+            if service.run is RunMode.ONCE and service.address in self._leases.held_addresses
         ]
-        if not awaited or self._orders.maintained:
+        restarts = {service.name: self._states.list_awaited_restarts(now_ns, service.name) for service in held}
+        coming = {name for name in restarts if self._states.is_first_answer_pending(now_ns, name)}
+        if self._orders.maintained:
             return []
-        reports = reports or self.build_reports(now_ns)
-        states = {report.service: report.state for report in reports if not report.find_reason(Code.PAUSED)}
-        return [service for service in awaited if states.get(service.name) in TRANSITIONAL_STATES]
+        if coming:
+            reports = [report for report in reports or self.build_reports(now_ns) if not report.find_reason(Code.PAUSED)]
+            coming &= {report.service for report in reports if report.state in TRANSITIONAL_STATES}
+        coming |= {name for name, awaited in restarts.items() if name in awaited}
+        return [service for service in held if not coming.isdisjoint((service.name, *restarts[service.name]))]
 
     @property
     def needs_publishing(self) -> bool:

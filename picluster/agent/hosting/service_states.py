@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from picluster.agent.hosting.data_handovers import DataHandovers
 from picluster.agent.hosting.kept_orders import KeptOrders
@@ -25,6 +25,9 @@ ABSENT_NS = 6_000_000_000
 RESTARTING_NS = 15_000_000_000
 """How long the executor may be silent about a service whose processes still run. A restart of the executor is silent for its
 watchdog's second, the start of Python, and up to two intervals of reports."""
+LONGEST_WAIT_NS = 20 * NS_PER_S
+"""How long new clients wait for a service. Windows gives up a connection attempt after 21 s. A program that starts for
+longer may show its progress meanwhile."""
 
 
 @dataclass(slots=True)
@@ -48,6 +51,8 @@ class Readiness:
     answers_since_ns: int | None = None
     excused_until_ns: int = 0
     called_port: int = 0
+    awaited_restarts: dict[str, int] = field(default_factory=dict)
+    """Until when clients wait for the ordered restart of this service, or of one that it needs, by service."""
 
     def resume(self, now_ns: int, check: Check | None) -> None:
         """Note that the service's pause has ended, and ignore failed checks for a short time.
@@ -193,6 +198,19 @@ class ServiceStates:
             return False
         run = self.active_runs.get(service.name)
         return report.state is ServiceState.STOPPED or not is_held or bool(run and run.problem)
+
+    def expect_restart(self, until_ns: int, service: str, services: Sequence[Service]) -> None:
+        """Note an ordered restart in the runs of the service, and of all that need it. 0 takes the note back."""
+        affected = {service}
+        while more := {other.name for other in services if not affected.isdisjoint(other.after)} - affected:
+            affected |= more
+        for name in affected & self.active_runs.keys():
+            self.active_runs[name].awaited_restarts[service] = until_ns
+
+    def list_awaited_restarts(self, now_ns: int, service: str) -> list[str]:
+        """Return the services whose recent restart concerns this one. It is among them until its own run has ended."""
+        run = self.active_runs.get(service)
+        return [name for name, until_ns in run.awaited_restarts.items() if now_ns < until_ns] if run else []
 
     def is_first_answer_pending(self, now_ns: int, service: str) -> bool:
         """Return whether a service that nobody has stopped has yet to answer, and a check would notice when it does."""

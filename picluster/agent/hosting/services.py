@@ -170,7 +170,7 @@ class LocalServices:
             is_first_answer = passed and not problem and run.passed_ns is None
             if run.record_check(now_ns, problem, passed=passed, port=port):
                 self._note_change(is_progress=is_first_answer)
-            if is_first_answer:
+            if is_first_answer and not self._states.list_awaited_restarts(now_ns, service):
                 self.on_first_answer(service)
 
     def receive_peer_data(self, now_ns: int, message: messages.DataReports, sender: str) -> None:

@@ -14,7 +14,7 @@ from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.outbox import Outbox
 from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_events import ServiceEvents
-from picluster.agent.hosting.service_states import ServiceStates
+from picluster.agent.hosting.service_states import LONGEST_WAIT_NS, ServiceStates
 from picluster.core.app_marks import MARK_LINE, AppMark, describe_refusal
 from picluster.core.frozen import replace
 from picluster.core.interfaces import BootRecord, Executor
@@ -54,6 +54,8 @@ class UserOrders:
         """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
         self.restarted: set[str] = set()
         """Services whose restart was ordered, until they have stopped."""
+        self.before_restart: Callable[[int], None] = lambda _now_ns: None
+        """Called when a restart is noted, and the executor has not heard of it yet."""
         self._review_ns = 0
         self._had_quorum = True
 
@@ -214,7 +216,12 @@ class UserOrders:
         if self._kept_orders.is_stopped(service):
             self._refuse_if_owned(service)
             raise ValueError(f"{service} was stopped by hand; start it: picluster services start {service}")
+        now_ns = self._boot.uptime_ns()
+        self._states.expect_restart(now_ns + LONGEST_WAIT_NS, service, self._catalog.local_services)
+        self.before_restart(now_ns)
         if not self._ask_to_restart(service):
+            self._states.expect_restart(0, service, self._catalog.local_services)
+            self._outbox.has_news = True
             raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
         self.restarted.add(service)
         if reason:

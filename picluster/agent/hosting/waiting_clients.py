@@ -6,13 +6,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from picluster.agent.hosting.service_reporter import ServiceReporter
+from picluster.agent.hosting.service_states import LONGEST_WAIT_NS
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.core.interfaces import TcpClients
-from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import ServiceReport
-
-LONGEST_WAIT_NS = 20 * NS_PER_S
-"""Windows gives up a connection attempt after 21 s. A program that starts for longer may show its progress meanwhile."""
 
 
 class WaitingClients:
