@@ -38,14 +38,18 @@ def control_services(
     `names` are in the order of their start, and a stop goes through them in reverse. The work and the result end at a main
     part that does not start, since others may wait for it. A `lasting` stop outlasts a power cut.
     """
-    from picluster.services.orders.control import change_service_state  # noqa: PLC0415  it is loaded only when an order is given
+    from picluster.services.orders.control import await_restart, change_service_state, restart_together  # noqa: PLC0415  it is loaded only when an order is given
 
     for name in names if action != "restart" and len(names) > 1 else ():  # the executor keeps their order
         cluster.ask(None, StartService(name, cluster.identity) if action == "start" else StopService(name, lasting))
+    order = restart_together(cluster, names) if action == "restart" and len(names) > 1 else None
     views = []
     for name in reversed(names) if action == "stop" else names:
         with show_step(f"waiting for {name} to {action}"):
-            views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress, watch=watch))
+            if order:
+                views.append(await_restart(cluster, name, order, show_progress, watch))
+            else:
+                views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress, watch=watch))
         if action != "stop" and not views[-1].runs_on and not views[-1].is_side_part:
             break
     return views

@@ -5,7 +5,8 @@ Any agent takes a request to stop or start, and spreads it. A restart goes to th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from picluster.agent.clients.agents import QUIET_S, STALE_REPORT_S, Agents, holder_of
 from picluster.agent.requests import RestartService, StartService, StopService
@@ -23,6 +24,11 @@ Show = Callable[[str], None]
 Watch = Callable[[ServiceView], None]
 """Gets each state of a service that is waited for."""
 ALIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNHEALTHY, ServiceState.STOPPING)
+
+
+class RestartOrder(NamedTuple):
+    holder: str | None
+    asked_s: float
 
 
 def get_service_view(snapshot: ClusterSnapshot, service: str) -> ServiceView:
@@ -113,6 +119,32 @@ def change_service_state(
                 raise
     if not all(map(_is_settled, view.nodes)):
         agents.pause(STALE_REPORT_S)
+    return await_restart(agents, name, RestartOrder(holder, asked_s), show, watch)
+
+
+def restart_together(agents: Agents, names: Sequence[str]) -> RestartOrder | None:
+    """Order the restart of an app's containers, which are named in the order of their start, if all run on one node.
+
+    The last is asked first, so that a program still has its database while it finishes its requests. Returns None, and
+    orders nothing, if they have to restart one by one.
+    """
+    snapshot = agents.fetch_snapshot()
+    views = [get_service_view(snapshot, name) for name in names]
+    holder = holder_of(snapshot, views[0].address)
+    for view in views:
+        has_trouble = any(report.state.is_trouble for report in view.nodes)
+        if view.run is not RunMode.ONCE or view.runs_on != (holder,) or view.stopped or view.stopped_for or has_trouble:
+            return None
+    order = RestartOrder(holder, agents.now_s())
+    for name in reversed(names):
+        agents.ask(holder, RestartService(name))
+    if not all(_is_settled(report) for view in views for report in view.nodes):
+        agents.pause(STALE_REPORT_S)
+    return order
+
+
+def await_restart(agents: Agents, name: str, order: RestartOrder, show: Show, watch: Watch) -> ServiceView:
+    holder, asked_s = order
 
     def is_restarted(current: ServiceView) -> bool:
         """Tell whether the service runs, and has started since the restart was requested."""

@@ -12,7 +12,13 @@ from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import QuorumView, ServiceNodeView
 from picluster.errors import AccessError, ControlError
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.orders.control import change_service_state, get_service_view, list_service_nodes, refuse_if_busy
+from picluster.services.orders.control import (
+    change_service_state,
+    get_service_view,
+    list_service_nodes,
+    refuse_if_busy,
+    restart_together,
+)
 from tests.controller.shells import Answering, Heard, agents_of, inventory_of
 from tests.dashboard.example import SCENES
 
@@ -128,6 +134,15 @@ def test_a_restart_ends_as_soon_as_its_result_cannot_be_an_old_report(ran_s, is_
     change_service_state(agents, "restart", "home")
     assert agents.now_s() < 0.1 if is_quick else agents.now_s() >= 1
     assert len(cluster.seen) == (1 if is_quick else 2)
+
+
+@pytest.mark.parametrize(("web_state", "asked"), [(RUNNING, ["web", "db"]), (FAILED, []), (STOPPED, [])])
+def test_an_app_that_runs_restarts_at_once_and_its_database_stops_last(web_state, asked):
+    cluster = Pretended()
+    parts = (home(STOPPED, STOPPED, RUNNING, name="db"), home(STOPPED, STOPPED, web_state, name="web"))
+    cluster.snapshot = lambda: replace(SCENE, services=parts)
+    order = restart_together(agents_of(cluster), ["db", "web"])
+    assert (bool(order), cluster.asked) == (bool(asked), [("pi3", "restart-service", name) for name in asked])
 
 
 def test_what_has_failed_is_restarted_where_it_failed():

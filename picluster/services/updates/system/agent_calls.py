@@ -67,8 +67,12 @@ def has_executor_taken_up(names: Collection[str]) -> bool:
 
 
 def restart_services(services: Sequence[Service]) -> None:
-    """Ask the agent to restart each service, without waiting. If it refuses or does not answer, ask systemd directly."""
-    for service in services:
+    """Ask the agent to restart each service, without waiting. If it refuses or does not answer, ask systemd directly.
+
+    `services` are in the order of their start. The last is asked first, so that a program still has its database while it
+    finishes its requests.
+    """
+    for service in reversed(services):
         try:
             ask(AGENT, RestartService(service.name))
         except ControlError:  # as in maintenance
