@@ -7,7 +7,7 @@ import pytest
 from picluster.inventory import load
 from picluster.runtime.rules.one_off import InstalledUnit, OneOff, OneOffPlan
 from picluster.runtime.rules.podman_arguments import build_arguments
-from picluster.runtime.system.one_off import main
+from picluster.runtime.system.one_off import has_started_with_present_unit, main
 from picluster.services.containers.install import format_container_unit
 from picluster.services.install.service_resources import format_lease_drop_in
 from picluster.services.layers.places import STORED_TARGET
@@ -85,6 +85,16 @@ def test_files_are_reached_in_the_layer_that_a_start_would_choose():
     assert list_preparations(settings) == list_preparations(UNIT.settings)
     assert "--network=none" in build_arguments(settings)
     assert "copy" not in build_arguments(settings)
+
+
+@pytest.mark.parametrize(("began_s", "is_present"), [(None, False), (1, False), (3, True)])
+def test_a_unit_that_was_written_after_the_start_belongs_to_other_data(tmp_path, began_s, is_present):
+    for path, time_s in (("etc/systemd/system/container-app.service", 2), ("run/picluster-began.app", began_s)):
+        if time_s:
+            (tmp_path / path).parent.mkdir(parents=True)
+            (tmp_path / path).touch()
+            os.utime(tmp_path / path, (time_s, time_s))
+    assert has_started_with_present_unit("app", tmp_path) is is_present
 
 
 def test_a_node_without_the_unit_refuses(tmp_path, monkeypatch, capfd):

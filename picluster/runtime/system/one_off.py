@@ -29,7 +29,7 @@ from picluster.core.model.service_notes import restore_marker_path
 from picluster.core.portable.processes import capture, run, run_interactively
 from picluster.core.unit_steps import UnitStep, describe_interrupted_restore
 from picluster.provision.remote.failure import Failure
-from picluster.runtime.places import CONTAINER_MARK, PINS, UPDATES
+from picluster.runtime.places import CONTAINER_MARK, PINS, RUN_BEGAN, UPDATES
 from picluster.runtime.rules.one_off import LABEL, PROGRAM, InstalledUnit, OneOff, OneOffPlan
 from picluster.runtime.rules.podman_arguments import build_arguments, insert_secrets
 from picluster.runtime.system.hook import serve_hook
@@ -146,9 +146,12 @@ def _admit(plan: OneOffPlan) -> None:
     name = plan.order.service
     if plan.unit.is_leased and lease_end_ns(name) <= read_boot_clock_ns():
         raise Failure(f"this node does not hold the address of {name}. See picluster ps")
+    is_updating = os.path.exists(f"{UPDATES}/{container_unit_name(name)}.open")
     if plan.is_unit_active:
+        if is_updating and not has_started_with_present_unit(name):  # its image would get the data of another version
+            raise Failure(f"{name} is being updated. Try again when that has ended")
         return
-    if os.path.exists(f"{UPDATES}/{container_unit_name(name)}.open"):
+    if is_updating:
         raise Failure(f"an update of {name} is not finished. Start the app, and run picluster up")
     if os.path.exists(restore_marker_path(name)):
         raise Failure(f"{name} waits for its earlier data. Run picluster recover")
@@ -159,6 +162,13 @@ def _admit(plan: OneOffPlan) -> None:
     for command in plan.unit.conditions:
         if any(word in DATA_CHECKS for word in command[:2]):
             run(*command)
+
+
+def has_started_with_present_unit(name: str, root: Path = Path("/")) -> bool:
+    with suppress(FileNotFoundError):
+        written_ns = (root / "etc/systemd/system" / container_unit_name(name)).stat().st_mtime_ns
+        return written_ns < (root / RUN_BEGAN.format(name).lstrip("/")).stat().st_mtime_ns
+    return False
 
 
 @contextmanager

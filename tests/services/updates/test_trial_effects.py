@@ -33,6 +33,7 @@ from tests.support.tables import cases
 pytestmark = pytest.mark.slow
 CRASHES = Behaviour(crashes_s=2, logs=lambda _age_s: "no such table")
 NEW_THEN_OLD = [("wiki", "new", "old"), ("wiki", "old", "old")]
+WIKI_UNIT = "/etc/systemd/system/container-wiki.service.d/picluster.release"
 LAST_UPDATE = GetLastUpdate("wiki", ("wiki",))
 
 
@@ -561,6 +562,25 @@ def test_a_start_with_new_settings_does_not_wait_for_the_preparation(pi, monkeyp
     pi.hand_over(with_data=False)
     assert pi.attempt(stage=True).verdict is TrialEnding.PROVEN
     assert pi.clock.passed_s < 17
+
+
+@cases(
+    "path, db_state, is_early",
+    {
+        "only a unit changes": (WIKI_UNIT, "active running", True),
+        "the old program would see the new file": ("/etc/wiki.conf", "active running", False),
+        "a start may be past its preparation": (WIKI_UNIT, "activating start", False),
+    },
+)
+def test_a_new_unit_is_in_place_before_the_stop(pi_with, path, db_state, is_early):
+    pi = pi_with(app("db", "wiki"))
+    pi.stage(names=("db", "wiki"), new=(FileItem(path, b"new"),))
+    pi.units["db"].state = db_state
+    stops = []
+    restart = pi.restart
+    pi.restart = lambda name: stops.append((name, pi.node.read_text(path) == "new")) or restart(name)
+    assert pi.attempt().verdict is TrialEnding.PROVEN
+    assert stops == [("wiki", is_early), ("db", is_early)]
 
 
 def test_only_one_process_changes_an_update_at_a_time(pi):

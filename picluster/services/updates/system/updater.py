@@ -3,8 +3,8 @@
 The trial only notes its phase and asks for a restart. Files and data are exchanged by `prepare`, which systemd runs before
 each start. So an undo, a takeover and the first start after a power cut all take the same way.
 
-New settings of containers take a shorter way. A running container notices no new files, so they are put in place before the
-restart, and `prepare` only has to see to the data.
+New settings and images of containers take a shorter way. A running container notices no new unit, so that is put in place
+before the restart, and `prepare` only has to see to the data.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from picluster.provision.remote.places import locate_in_volume
 from picluster.runtime.layer_places import is_replaced_by_update
 from picluster.services.health.home_pages import WorkingPage
 from picluster.services.updates.addresses import move_to_present_address
+from picluster.services.updates.items import is_owner_file
 from picluster.services.updates.node_paths import ANSWER, PREPARED
 from picluster.services.updates.record import (
     DataState,
@@ -414,7 +415,7 @@ class Updater:
                 _delete_replaced_layers(service for service in services if service.name in update.changed)
             if not reloads:
                 self._files.add_hooks(update, services)
-            if reloads or options.stage:
+            if reloads or options.stage or _can_switch_before_stop(update, services):
                 self._files.switch_version(update, Side.NEW)
 
     def _report_first_answer(self, update: UpdateRecord, trials: Collection[Trial]) -> None:
@@ -521,6 +522,18 @@ def list_update_services(update: UpdateRecord, inventory_text: str = "") -> list
     """Return the update's services in the order of their start, as its new inventory or `inventory_text` describes them."""
     services_by_unit = {service.unit: service for service in load_installed(inventory_text or update.inventory).services}
     return [services_by_unit[unit] for unit in update.units if unit in services_by_unit]
+
+
+def _can_switch_before_stop(update: UpdateRecord, services: Sequence[Service]) -> bool:
+    """Tell whether only the units and images of an app's containers change, and none of them is starting.
+
+    A start that is past `prepare` would run the new image on the live data. The caller has recorded the trial, so every
+    later start gets the trial's data.
+    """
+    are_containers = all(service.app and service.container and service.run is RunMode.ONCE for service in services)
+    if not are_containers or update.app or update.rolls_back or any(map(is_owner_file, update.new)):
+        return False
+    return all(read_unit_state(unit).active == "active" for unit in update.units)
 
 
 def _delete_replaced_layers(services: Iterable[Service]) -> None:
