@@ -109,9 +109,15 @@ def visiting(stage, title, failures, *, has_slow_requests=True):
         failures[title] = len(failed)
 
 
+def read_journal_of_last_restart(stage):
+    journal = stage.pi("pi1").run("journalctl", "--boot", "_PID=1")
+    return journal.rpartition("Stopping container-shop-web")[2].partition("Started container-shop-web")[0]
+
+
 @fresh(3, powered=False, prepared=True, most_s=900.0)
 def test_no_request_fails_in_a_restart_or_an_update(stage):
     failures = {}
+    restarts = []
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
         install(stage)
         stage.picluster("move", "shop", "--to", "pi1", most_s=120.0)
@@ -124,6 +130,8 @@ def test_no_request_fails_in_a_restart_or_an_update(stage):
             with visiting(stage, f"update, proxy on {proxy_node}", failures):
                 stage.picluster("up", "--yes", most_s=200.0)
             assert ask(stage, "site") == f"{version} stored"
+            restarts.append(read_journal_of_last_restart(stage))
         with visiting(stage, "restart of the database", failures, has_slow_requests=False):
             stage.picluster("restart", "shop/db", most_s=120.0)
         assert failures == {}
+        assert not any("Reloading finished" in journal for journal in restarts), "the units were ready before the stop"
