@@ -39,25 +39,23 @@ def collect_sources(*entries: str) -> dict[str, str]:
         if name in sources or not _locate(name).is_file():
             continue
         sources[name] = _read_source(name)
-        pending += _list_imports(name)
+        pending += _list_imports(sources[name])
     return sources
 
 
 @cache
-def _list_imports(name: str) -> list[str]:
+def _list_imports(source: str) -> list[str]:
     imported = []
-    for module, *members in IMPORT.findall(_read_source(name)):
+    for module, *members in IMPORT.findall(source):
         is_package = not _locate(module).is_file()
         imported += [f"{module}.{member}" for member in re.findall(r"\w+", "".join(members))] if is_package else [module]
     return imported
 
 
-@cache
 def _locate(module: str) -> Path:
     return Path(picluster.__file__).parents[1].joinpath(*module.split(".")).with_suffix(".py")
 
 
-@cache
 def _read_source(module: str) -> str:
     return _locate(module).read_text(encoding="utf-8")
 
