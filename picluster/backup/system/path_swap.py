@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import shutil
 from pathlib import Path
@@ -26,7 +27,9 @@ def swap_in_path(place: VolumePath, stored: StoredPath, download: Path) -> str:
     path = Path(place.inside[1:])
     outermost = next((folder for folder in reversed(path.parents) if not (top / folder).exists()), path)
     was_present = (top / path).exists()
-    aside = name_replaced_data([place.inside])
+    name = name_replaced_data([place.inside])
+    names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
+    aside = next(name for name in names if not os.path.lexists(top / name))  # it may be deleted below
     node = Node()
     try:
         incoming = locate_in_volume(top, INCOMING)
