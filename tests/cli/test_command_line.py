@@ -12,7 +12,7 @@ from picluster.cli.command_line import IGNORED_OPTIONS, parse_line
 from picluster.cli.main import main
 from tests.cli.declared import COMMANDS, spellings_of
 
-HIDDEN = {"backup": {"--step", "--delete-replaced"}, "restore": {"--then-start", "--identity"}}
+HIDDEN = {"backup": {"--step", "--delete-replaced"}, "restore": {"--then-start", "--identity", "--hex-path"}}
 """The options that only the controller gives to nodes."""
 
 

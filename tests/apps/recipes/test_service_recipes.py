@@ -157,7 +157,7 @@ def test_a_typed_password_is_not_shown(home):
         shown = b""
         for prompt, answer in (
             (b"broker", b"192.0.2.7"),
-            (b"keep its data [pi1 pi2]", b""),
+            (b"keep its data [pi1 pi2 pi3]", b""),
             (b"generate one]:", b"ge heim, 1"),
         ):
             while prompt not in shown:
