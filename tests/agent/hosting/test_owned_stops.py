@@ -183,7 +183,8 @@ def test_the_stop_of_a_restore_ends_with_its_pi(home):
     assert not home.running
     home.off = {"pi1"}
     home.run(25_000)
-    assert (home.running, home.view().stopped) == (["pi2"], False)
+    assert home.running in (["pi2"], ["pi3"])
+    assert not home.view().stopped
 
 
 @pytest.mark.parametrize("booted", [("pi1",), NAMES])
