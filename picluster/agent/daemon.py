@@ -59,7 +59,7 @@ from picluster.core.interfaces import (
     StopLocks,
     TcpClients,
 )
-from picluster.core.local_names import LocalNames
+from picluster.core.local_names import LocalNames, drop_overruled_names
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.inventory import FloatingAddress, Role
 from picluster.core.model.messages import (
@@ -104,6 +104,9 @@ class Agent:
     Call `start`, and then `turn` whenever a descriptor is readable or `deadline_ns` has come. To end it, call `stop`, keep
     calling `turn` until it has `finished`, and call `close`.
     """
+
+    _names: dict[str, str]
+    """The names in `.local` that the beacon claims, each with its address."""
 
     def __init__(
         self,
@@ -293,6 +296,16 @@ class Agent:
             self.messenger.record_sightings(ports.clock.now_ns(), ports.beacon.sightings())
             self._publisher.note_taken_names(ports.beacon.taken_names())
 
+    def _give_up_overruled_names(self, now_ns: int) -> None:
+        """The beacon's goodbye frees them for the other nodes. They are claimed again only with the next inventory."""
+        links = (self.messenger.links[name] for name in self.messenger.list_live_peers(now_ns))
+        peers = {link.peer: (link.heartbeat.epoch, link.data.taken_names) for link in links if link.heartbeat}
+        members = [node.name for node in self.inventory.nodes if node.role is Role.MEMBER]
+        names = drop_overruled_names(self._names, self.inventory.configuration.epoch, members, peers)
+        if names != self._names:
+            self._names = names
+            self.ports.beacon.announce_names(names)
+
     def _greet_observers(self, now_ns: int) -> None:
         """Send the service reports and a heartbeat to new observers. The heartbeat comes last, since it ends their wait."""
         if observers := self._greetings.take_observers_to_greet(now_ns):
@@ -310,6 +323,8 @@ class Agent:
                 self._connections.receive_connections(clock.now_ns(), received.message)
             elif isinstance(received.message, DataReports):
                 self.services.receive_peer_data(clock.now_ns(), received.message, received.sender)
+                if received.message.taken_names:
+                    self._give_up_overruled_names(clock.now_ns())
             elif isinstance(received.message, Bundle):
                 with self._effects.batch():
                     for message in received.message.messages:
@@ -437,7 +452,8 @@ class Agent:
         self.messenger.use_inventory(now_ns, inventory, settings.keyring)
         self.ports.beacon.leave_out([floating.address for floating in inventory.configuration.addresses])
         names = inventory.setting(LocalNames) if settings.mode is Mode.KERNEL and settings.node.role is Role.MEMBER else None
-        self.ports.beacon.announce_names({local.name: local.address for local in names.names} if names else {})
+        self._names = {local.name: local.address for local in names.names} if names else {}
+        self.ports.beacon.announce_names(self._names)
         for part in (self.services, self.placement, self._handover_checks, self._connections, self._last_takeovers):
             part.use_inventory(inventory)
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from picluster.core.frozen import frozen_dataclass, replace
+from picluster.core.majority import is_majority
 
 DOMAIN = ".local"
 
@@ -50,3 +51,22 @@ def mark_taken_names(
     owners = {name: address for name, address in reports if address not in floating_addresses}
     names = setting.names if setting else ()
     return tuple(replace(local, taken_by=owners[local.name]) if local.name in owners else local for local in names)
+
+
+def drop_overruled_names(
+    names: Mapping[str, str],
+    epoch: int,
+    members: Collection[str],
+    peers: Mapping[str, tuple[int, Collection[tuple[str, str]]]],
+) -> dict[str, str]:
+    """Return the names, each with its address, without those that this node knows only from an outdated inventory.
+
+    `peers` has each live peer's epoch, and the names that it leaves to other addresses. Nodes yield to whoever answers
+    first, so an outdated one has to give way by itself: to a peer with a later epoch, or to a majority with its own.
+    """
+
+    def is_overruled(record: tuple[str, str]) -> bool:
+        epochs = {peer: other for peer, (other, taken) in peers.items() if record in taken and other >= epoch}
+        return any(other > epoch for other in epochs.values()) or is_majority(epochs, members)
+
+    return {name: address for name, address in names.items() if not is_overruled((name, address))}

@@ -1,5 +1,8 @@
 """The agent has its beacon announce the names in `.local`, and tells all which ones other devices have."""
 
+import pytest
+
+from picluster.core.frozen import replace
 from picluster.core.model.messages import DataReports
 from picluster.failover.wire.fragments import split_into_fragments
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
@@ -50,3 +53,29 @@ def test_the_status_page_links_to_local_names_only_for_a_visitor_who_has_used_on
     assert 'href="http://wiki.local:3000/"' in routes.page_by_name("home.local:7654", "/now?1").text
     assert routes.page_by_name("10.77.0.11:7654", "/") is None
     assert 'href="http://10.77.0.60:3000/"' in routes.page("/").text
+
+
+@pytest.mark.parametrize(
+    ("epochs", "owner", "is_kept"),
+    [
+        ({"pi2": 2}, "10.77.0.60", False),
+        ({"pi2": 1, "pi3": 1}, "10.77.0.60", False),
+        ({"pi2": 1}, "10.77.0.60", True),
+        ({"pi2": 0, "pi3": 0}, "10.77.0.60", True),
+        ({"pi2": 2, "pi3": 2}, "10.77.0.20", True),
+    ],
+    ids=["a later epoch", "a majority", "a minority", "an outdated majority", "another device"],
+)
+def test_an_outdated_node_gives_up_a_name_that_the_others_leave_to_it(epochs, owner, is_kept):
+    bench = Bench(WIKI).ready()
+    for name, epoch in epochs.items():
+        bench.puppets[name].state = replace(bench.puppets[name].state, epoch=epoch)
+    bench.run(200)
+    for taken in ((("wiki.local", owner),), ()):
+        for name in epochs:
+            bench.puppets[name].say(DataReports(taken_names=taken))
+        bench.run(100)
+        assert ("wiki.local" in bench.beacon.names, "bench.local" in bench.beacon.names) == (is_kept, True)
+    bench.agent.reconfigure(bench.settings)
+    bench.run(500)
+    assert "wiki.local" in bench.beacon.names
