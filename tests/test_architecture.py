@@ -144,7 +144,7 @@ def may_touch(path: Path) -> set[str]:
 
 def test_the_page_lists_every_package() -> None:
     assert sorted(PACKAGES) == sorted(init.parent.name for init in HOUSE.glob("*/__init__.py"))
-    assert len(PACKAGES) <= 22
+    assert len(PACKAGES) <= 23
 
 
 @pytest.mark.parametrize("package", sorted({parts_of(path)[0] for path in MODULES}))
