@@ -76,6 +76,8 @@ class UpdateOutcome:
     """What messages call these services, such as their app."""
     tags: tuple[str, ...] = ()
     """A text such as `1.25.4 → 1.25.5` for each image whose tag changes, with the service if there are several."""
+    is_down: bool = False
+    """Whether the earlier version has failed too, after an undo."""
     undoes: bool = True
     """Whether the new version is undone if it fails."""
     is_kept: bool = False
@@ -219,6 +221,7 @@ class Rollout:
                     result = replace(result, lines=())
                 outcome.failure = describe_failure(result, name, outcome, group, self._inventory)
                 outcome.is_undone = True
+                outcome.is_down = result.is_down
                 break
             outcome.updated.append(name)
             if result.reason and not outcome.undoes:
@@ -228,7 +231,7 @@ class Rollout:
         if not outcome.updated and not outcome.failure:
             other_nodes = self._find_other_active_nodes(group, nodes)
             outcome.is_tried = any(self._fetch_installed_digest(group, name) in digests for name in other_nodes)
-            if follows or (other_nodes and not outcome.is_tried) or not nodes:
+            if follows or ((other_nodes or self._is_unattended) and not outcome.is_tried) or not nodes:
                 fix = f"Run this again and include {' and '.join(other_nodes)}" if other_nodes else "Run this again"
                 outcome.failure = f"{outcome.subject} is unchanged because no node has tested the change. {fix}"
         if outcome.failure and not outcome.is_kept:

@@ -48,8 +48,8 @@ class Agents:
         self.steps.append(f"start {node}")
 
 
-def rollout_with(agents, pool=None):
-    rollout = Rollout(pool, inventory_of(*NAMES), "me", pytest.fail)
+def rollout_with(agents, pool=None, **options):
+    rollout = Rollout(pool, inventory_of(*NAMES), "me", pytest.fail, **options)
     rollout.cluster = agents
     return rollout
 
@@ -123,6 +123,20 @@ def test_an_update_of_the_successor_alone(snapshot, on_holder, failure, is_tried
         rollout._fetch_installed_digest = lambda _group, _node: on_holder
         rollout.try_and_conclude(group, ["pi2"], ending, rehearses=False, digests={"new"})
     assert (failure in ending.failure, ending.is_tried, finished) == (True, is_tried, ["old" if failure else "new"])
+
+
+def test_an_unattended_update_is_never_installed_without_a_trial():
+    ending, finished = UpdateOutcome(("wiki",)), []
+
+    def program(line, _root):
+        finished.extend(line.split()[-3:-2] if " finish " in line else ())
+        return 0, [json.dumps({"result": to_plain(TrialResult(TrialEnding.IDLE))})]
+
+    group = ServiceGroup("wiki", (Service("wiki", "wiki.service", RunMode.ONCE, "web"),))
+    with NodePool(lambda _node: Answering(program=program), Heard().prompts()) as pool:
+        rollout = rollout_with(Agents(cluster(once())), pool, is_unattended=True)
+        rollout.try_and_conclude(group, NAMES, ending, rehearses=True, digests={"new"})
+    assert (ending.is_tried, finished) == (False, ["old"] * len(NAMES))
 
 
 def called(*lines):

@@ -349,6 +349,12 @@ def test_an_unattended_update_is_rehearsed_at_length(pi, monkeypatch, unattended
     assert (pi.attempt(rehearse=True, unattended=unattended).verdict is TrialEnding.REFUSED) is unattended
 
 
+def test_an_unattended_update_that_cannot_be_rehearsed_is_not_tried(pi, monkeypatch):
+    monkeypatch.setattr(update_rehearsal, "rehearse_update", lambda *_arguments, **_options: TrialResult(TrialEnding.IDLE))
+    pi.stage(with_data=False)
+    assert (pi.attempt(rehearse=True, unattended=True).verdict, pi.starts) == (TrialEnding.IDLE, [])
+
+
 @pytest.mark.parametrize("has_backup", [True, False])
 def test_data_without_room_for_a_copy_needs_a_backup_or_consent(pi_with, tmp_path, monkeypatch, has_backup):
     pi = pi_with(f'{WIKI}volumes = ["wiki"]\n[volumes.wiki]\nnodes = ["pi1"]\npath = "{tmp_path}/srv/wiki"\n')

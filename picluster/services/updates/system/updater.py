@@ -263,6 +263,8 @@ class Updater:
                     is_watched=options.watched,
                 )
                 return rehearsal
+            if options.unattended and rehearsal.verdict is TrialEnding.IDLE:
+                return rehearsal
             notes += rehearsal.notes
         if options.gated:
             self._await_other_nodes()
