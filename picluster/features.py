@@ -32,6 +32,7 @@ FEATURES: tuple[str, ...] = (
     "picluster.backup",
     "picluster.sites.certificates",
     "picluster.sites",
+    "picluster.nightly",
     "picluster.notifications",
 )
 """The order matters: the inventory part of a feature sees what the earlier ones have read."""

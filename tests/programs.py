@@ -55,6 +55,7 @@ FOR_TEST = {
     "smbclient": "smbclient",
     "smbd": "samba samba-vfs-modules",
     "ssh": "openssh-client",
+    "ssh-keygen": "openssh-client",
     "sshd": "openssh-server",
     "strace": "strace",
     "sudo": "sudo",

@@ -20,6 +20,7 @@ from picluster.backup.versions import (
     BEFORE_RESTORE,
     CLOCK_TOLERANCE_S,
     INCOMPLETE,
+    NIGHTLY_PREFIX,
     NUMBER_PREFIX,
     REPOSITORY_MISSING,
     REVOKED_PREFIX,
@@ -310,6 +311,7 @@ class BackupJob:
             *_list_exclusions(paths),
             f"--exclude={NUMBER_PREFIX}{number}",
             *(f"--exclude={REVOKED_PREFIX}{digest}" for digest in self._dependencies.list_revoked()),
+            *(f"--exclude={NIGHTLY_PREFIX}{word}" for word in self._dependencies.list_nightly_images()),
             *paths,
             *self._dependencies.cluster_files,
         )

@@ -203,3 +203,5 @@ class JobDependencies:
     stamps: Stamps | None = None
     list_revoked: Callable[[], Sequence[str]] = tuple
     """Returns the digests of the VPN devices and site users that were removed. Every version names them."""
+    list_nightly_images: Callable[[], Sequence[str]] = tuple
+    """Returns a word for each image of the nightly run that is in use. Every version names them."""

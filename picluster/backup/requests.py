@@ -130,13 +130,22 @@ class VersionRequest(BackupRequest[RestoreReport]):
     also: bool = False
 
     def read(self, reply: Reply) -> RestoreReport:
-        answer = reply.require_result()
-        return RestoreReport(bool(answer["well"]), str(answer["told"]), bool(answer.get("was_awaited")), answer)
+        return _read_restore_report(reply)
 
 
 class RehearseRestore(VersionRequest):
     def arguments(self) -> tuple[str, ...]:
         return _add_node_options("rehearse", self.service, "--id", self.version.id, also=self.also)
+
+
+class RehearseNewestBackup(BackupRequest[RestoreReport]):
+    service: str
+
+    def arguments(self) -> tuple[str, ...]:
+        return _add_node_options("rehearse", self.service, also=False)
+
+    def read(self, reply: Reply) -> RestoreReport:
+        return _read_restore_report(reply)
 
 
 class RestoreVersion(VersionRequest):
@@ -175,6 +184,11 @@ class RestoreVersion(VersionRequest):
         if self.identity:
             options.append(f"--identity={self.identity}")
         return _add_node_options("restore", self.service, *options, "--yes", also=self.also)
+
+
+def _read_restore_report(reply: Reply) -> RestoreReport:
+    answer = reply.require_result()
+    return RestoreReport(bool(answer["well"]), str(answer["told"]), bool(answer.get("was_awaited")), answer)
 
 
 def _add_node_options(*arguments: str, also: bool) -> tuple[str, ...]:

@@ -138,6 +138,8 @@ NUMBER_PREFIX = "/.picluster-version-"
 snapshot. A tag would put each version into a group of its own, from which nothing is ever deleted."""
 REVOKED_PREFIX = "/.picluster-revoked-"
 """Likewise, with the digest of a removed VPN device or site user. The archive of the secrets may still have that entry."""
+NIGHTLY_PREFIX = "/.picluster-nightly-"
+"""Likewise, with an image of the nightly run and those before it, one of which the archive may still pin."""
 CLOCK_TOLERANCE_S = 3_600.0
 """How far clocks may differ before a date counts as being in the future."""
 UNDO_S = UNDO_DAYS * 86_400.0

@@ -14,7 +14,10 @@ KEY = "versions"
 WEEK_S = 7 * 86_400
 ATTEMPT_S = 3_600.0
 """How often the leader looks whether it is due, and tries again if no registry has answered."""
-ADVICE = ". To update: picluster services update. To stop these messages: picluster notify versions off"
+ADVICE = (
+    ". To update: picluster services update. To have new images of the same tag installed at night: picluster nightly on APP"
+    ". To stop these messages: picluster notify versions off"
+)
 
 
 def is_due(ledger: Ledger, settings: Settings, wall_s: float) -> bool:

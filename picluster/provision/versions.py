@@ -18,6 +18,8 @@ OFFERED_SUFFIX = ".next"
 MOST_REPLACED = 20
 EARLIER_IMAGES = "earlier-images"
 """The name of the stamp that lists earlier images (`picluster.volumes.remote.earlier_images`)."""
+NIGHTLY_IMAGES = "nightly-images"
+"""The name of the stamp with the images of the nightly run (`picluster.services.containers.nightly_images`)."""
 CONSENT = "consent-{}"
 """The name of a volume's stamp with the digest of a version that the owner lets start on it once without a trial."""
 

@@ -7,6 +7,7 @@ REFUSING = {
     *("completion", "simulate", "key", "key rotate", "certificates", "certificates root", "vpn", "vpn add", "vpn remove"),
     *("node add", "node remove", "node replace", "image list", "image fetch", "image prepare", "image verify"),
     *("notify", "notify add", "notify test", "notify show", "notify versions", "notify remove"),
+    *("nightly", "nightly on", "nightly off"),
     *("services", "services ps", "services logs"),
     *("services password", "services rehearse", "services exec", "services run", "volumes", "volumes open", "volumes close"),
     *("volumes accept", "volumes check", "volumes discard", "volumes move", "volumes start-empty"),

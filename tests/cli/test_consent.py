@@ -46,6 +46,7 @@ QUESTIONS = {
     "controller/plan/commands/plan_consent": [UNDOABLE, UNDOABLE],
     "controller/recovery/commands/node_actions": [UNDOABLE],
     "monitoring/commands/doctor_report": [UNDOABLE],
+    "nightly/commands/nightly": [NAMED, NAMED],
     "power/commands/node_actions": [NAMED],
     "power/commands/power": [NAMED],
     "power/commands/system_update": [NAMED],
@@ -82,6 +83,7 @@ def make_up_run(**settings):
     run = UpRun.__new__(UpRun)
     run._settings = UpSettings(yes=True, **settings)
     run._session = SESSION
+    run._images = SimpleNamespace(adopted={})
     return run
 
 

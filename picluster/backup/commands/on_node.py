@@ -27,6 +27,7 @@ from picluster.backup.system.data_stamps import DataStamps
 from picluster.backup.system.node_files import (
     Records,
     list_cluster_files,
+    read_nightly_images,
     read_repository_credentials,
     read_revoked_credentials,
     require_backup_disk,
@@ -165,6 +166,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
         partial(list_backup_group, place.inventory),
         stamps,
         read_revoked_credentials,
+        read_nightly_images,
     )
     job = BackupJob(dependencies, backup)
     return NodeBackups(

@@ -17,6 +17,7 @@ from picluster.core.model.serialization import to_plain
 from picluster.core.portable.atomic import open_replacement, write_atomically
 from picluster.errors import BackupError
 from picluster.provision.remote.places import APPLIED_SETTINGS_FILE
+from picluster.provision.versions import NIGHTLY_IMAGES, STAMPS
 
 CIPHER_BLOCK_BYTES = 16
 
@@ -81,6 +82,15 @@ def _copy_for_companion(records: Path, shared: Path) -> None:
         with suppress(LookupError):  # without that group there is no companion
             shutil.chown(file.fileno(), group="picluster")
         os.fchmod(file.fileno(), 0o640)
+
+
+def read_nightly_images(stamp: Path = Path(STAMPS, NIGHTLY_IMAGES)) -> list[str]:
+    with suppress(OSError, ValueError):
+        text = stamp.read_text(encoding="utf-8")
+        from picluster.services.containers import nightly_images  # noqa: PLC0415  most nodes have no such stamp
+
+        return nightly_images.list_backup_words(nightly_images.merge_records([text]))
+    return []
 
 
 def read_revoked_credentials(record: Path = Path(APPLIED_SETTINGS_FILE)) -> list[str]:

@@ -16,8 +16,9 @@ from picluster.core.model.services import Service
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import Material, SourceFile
 from picluster.provision.steps import MAX_INLINE_BYTES
-from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
+from picluster.provision.versions import NIGHTLY_IMAGES, PartKind, Version, VersionPart, stamp_name
 from picluster.services.containers.image_choice import EARLIER
+from picluster.services.containers.nightly_images import NightlyImage, is_replaced, merge_records
 from picluster.services.install.node_services import find_node_path
 from picluster.services.install.service_files import ServiceFiles, seed_name
 from picluster.services.updates.versions import compute_part_digest
@@ -60,7 +61,8 @@ def fetch_installed_files(
     services: Sequence[Service], own: ServiceFiles, pinned: Mapping[str, str], nodes: Collection[str], ask: AskNodes
 ) -> InstalledFiles:
     """Return what the nodes have in place of the owner's files `own` and `pinned` images. What no node has is left out."""
-    stamps = ask(nodes, FactsQuery(stamps=tuple(stamp_name(service.name) for service in services))) if services else {}
+    question = FactsQuery(stamps=(*(stamp_name(service.name) for service in services), NIGHTLY_IMAGES))
+    stamps = ask(nodes, question) if services else {}
     versions = {service.name: _find_newest_version(service, stamps) for service in services}
     sources = [source for service in services for source in _list_sources(service, versions[service.name])]
     paths = tuple(path for source in sources for path in source.paths)
@@ -84,8 +86,9 @@ def fetch_installed_files(
         else:
             files[source.name] = SourceFile(content, chosen[0][1])
     images = {}
+    nightly = merge_records(one.stamps.get(NIGHTLY_IMAGES, "") for one in stamps.values())
     for service in services:
-        if service.container and (digest := _find_earlier_pin(service, versions[service.name], pinned)):
+        if service.container and (digest := _find_earlier_pin(service, versions[service.name], pinned, nightly)):
             images[service.container.image] = digest
             apps.append(service.app_name)
     return InstalledFiles(ServiceFiles(files, secrets), images, tuple(dict.fromkeys(apps)))
@@ -145,7 +148,9 @@ def _fetch_content(path: str, state: FileState, facts: Mapping[str, Facts], ask:
     return None
 
 
-def _find_earlier_pin(service: Service, version: Version, pinned: Mapping[str, str]) -> str:
+def _find_earlier_pin(
+    service: Service, version: Version, pinned: Mapping[str, str], nightly: Mapping[str, NightlyImage]
+) -> str:
     """Return the digest with which the service's image was installed, if its tag has been pinned to another one since."""
     assert service.container is not None
     image = service.container.image
@@ -153,5 +158,8 @@ def _find_earlier_pin(service: Service, version: Version, pinned: Mapping[str, s
     def is_installed(digest: str) -> bool:
         return VersionPart(service.name, compute_part_digest(digest), PartKind.IMAGE) in version.parts
 
-    earlier = () if is_installed(pinned.get(image, "")) else pinned.get(image + EARLIER, "").split()
+    pin = pinned.get(image, "")
+    if installed := nightly.get(image, NightlyImage()).find_installed(version):
+        return "" if pin in ("", installed) or is_replaced(pin, version) else installed  # the plan adopts it
+    earlier = () if is_installed(pin) else pinned.get(image + EARLIER, "").split()
     return next(filter(is_installed, earlier), "")

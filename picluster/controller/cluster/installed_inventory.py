@@ -23,7 +23,7 @@ from picluster.sites.settings import Sites
 
 SERVICE_TABLES = ("addresses", "services", "volumes", "backup", "sites", "certificates")
 """The top-level tables of an inventory that are about services."""
-WAITING_TABLES = (*SERVICE_TABLES, "old_addresses", "network", "failover", "system", "http")
+WAITING_TABLES = (*SERVICE_TABLES, "old_addresses", "network", "failover", "system", "http", "nightly")
 """All but those about the nodes, their votes and their logins."""
 WITH_EDITS_ADVICE = "Use the computer with the newest inventory, or add --with-edits to install this one"
 
@@ -85,6 +85,11 @@ class InstalledServices:
             removed = {*on_nodes.get("nodes", ())} - {*tables.get("nodes", ())}
             tables["addresses"] = {name: _drop_removed_nodes(keys, removed) for name, keys in addresses.items()}
         return tables
+
+    def without_table(self, kind: str) -> InstalledServices:
+        """Return a copy by which this top-level table comes from the owner's file."""
+        differences = tuple(name for name in self.differences if name != kind)
+        return replace(self, differences=differences, tables=tuple(name for name in self.tables if name != kind))
 
     def list_waiting_sections(self) -> list[str]:
         """Return the headings of the sections whose edits are not installed."""

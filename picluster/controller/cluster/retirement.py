@@ -14,6 +14,7 @@ from picluster.agent.install.agent import CONFIGURATION, PART, UNIT
 from picluster.agent.install.companion import PLUGS
 from picluster.backup import places
 from picluster.backup.places import TIMER
+from picluster.core.model import nightly
 from picluster.core.model.containers import MOUNTS, is_within, service_of_unit
 from picluster.core.node_stores import STORES, Fate
 from picluster.provision.facts import Facts, FactsQuery
@@ -39,6 +40,7 @@ from picluster.volumes.install import replicator
 RECEIVERS = f"{CONFIGURATION}/notify.json"
 OWN_SECRETS = (
     *(f"{CONFIGURATION}/cluster.key", replicator.KEY, PLUGS, RECEIVERS, places.KEY, places.ENVIRONMENT),
+    *(nightly.KEY, nightly.AUTHORIZED_KEYS),
     *(f"{places.CLUSTER_FILES}.{number}" if number else places.CLUSTER_FILES for number in range(places.MOST_PARTS)),
 )
 """The encrypted archive beside a repository is not among them: with the recovery sheet, it opens those backups."""

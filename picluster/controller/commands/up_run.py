@@ -308,6 +308,10 @@ class UpRun:
         return confirm_irreversible(question, has_flag=self._settings.without_backup, yes=self._settings.yes)
 
     def _confirm_plan(self, survey: Survey) -> bool:
+        """The archive for backups has the list of images, so it follows an adoption without a question."""
+        changes = (change for node in survey.plan.nodes for change in node.changes)
+        if self._images.adopted and all(change.target.name.startswith((CLUSTER_FILES, PAPER_FILES)) for change in changes):
+            return True
         return confirm_plan(self._session, self._settings, survey)
 
 

@@ -103,10 +103,12 @@ class LocalCopy:
     """The command that removes each device and user that the run would let in, by the digest of its credential."""
     own_with_values: Digests = field(default_factory=dict)
     """The keys of its inventory as 0.9.0 has recorded them, with the values of containers. These are never stored."""
+    adopted: frozenset[str] = frozenset()
+    """The images that it has taken over from the nightly run, which writes no record."""
 
     def _has_installed_value(self, name: str, newest: AppliedSettings) -> bool:
         own = self.own.get(name)
-        return newest.digests.get(name) in (own, self.own_with_values.get(name, own))
+        return name in self.adopted or newest.digests.get(name) in (own, self.own_with_values.get(name, own))
 
     def choose_newest(self, on_nodes: Iterable[AppliedSettings]) -> AppliedSettings:
         """Return the newest record. Two copies may have used one number, each while other nodes were off.

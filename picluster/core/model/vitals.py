@@ -67,6 +67,10 @@ class Vitals:
     """The pieces of big jobs that run there (`picluster spread`), and Slurm's jobs; None without a job."""
     security_updates: int | None = None
     """The packages for which a security update waits, by the package lists of the last day."""
+    nightly_age_s: int | None = None
+    """The time since the last nightly run; None unless this node is in charge, and has made one."""
+    nightly_result: int | None = None
+    """The `NightResult` of that run."""
 
 
 @frozen_dataclass

@@ -26,6 +26,7 @@ from picluster.core.console.dialogue import show_lines
 from picluster.core.console.options import VerboseOption, flag
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
+from picluster.core.texts.nightly import describe_last_run
 from picluster.core.vitals import Reading, judge
 from picluster.inventory.commands.inventory_option import inventory_option
 
@@ -57,7 +58,12 @@ def run(options: StatusOptions) -> int:
     else:
         print(load_renderer(verbose=options.verbose)(snapshot), end="")
         silence = "" if snapshot.observer_fault else advise_if_no_node_answered(snapshot)
-        hints = (silence, describe_waiting_updates(snapshot), describe_balance_hint(snapshot))
+        hints = (
+            silence,
+            describe_nightly_run(snapshot),
+            describe_waiting_updates(snapshot),
+            describe_balance_hint(snapshot),
+        )
         for hint in filter(None, hints):
             show_lines(hint)
     return EXIT_CODES[snapshot.health]
@@ -75,6 +81,14 @@ def advise_if_no_node_answered(snapshot: ClusterSnapshot) -> str:
     if snapshot.observer_fault:
         return f"the state of {snapshot.cluster} is unknown. {snapshot.observer_fault}"
     return f"no node of {snapshot.cluster} responded. To set up the nodes: picluster up. To find out why: picluster doctor"
+
+
+def describe_nightly_run(snapshot: ClusterSnapshot) -> str:
+    """Return a line on the last nightly run, or an empty string. It does not change the exit code."""
+    for vitals in (node.vitals for node in snapshot.nodes if node.vitals):
+        if vitals.nightly_age_s is not None and vitals.nightly_result is not None:
+            return f"{describe_last_run(vitals.nightly_age_s, vitals.nightly_result)}. For details: picluster nightly"
+    return ""
 
 
 def describe_waiting_updates(snapshot: ClusterSnapshot) -> str:

@@ -5,7 +5,8 @@
     u8 swap, u8 pressure on processor, memory and disk, u8 disk used, u8 disk read-only, u32 disk errors, u8 disk wear,
     u32 link Mbit/s, u32 its limit, u8 full duplex, u32 link errors, u8 clock synchronised, u32 uptime in seconds, u16 fan,
     u16 supply in mA, u16 lateness in tenths of a millisecond; and, only where one of them is known, u32 bytes received and
-    u32 bytes sent a second, u16 pieces of jobs; and, only where it is known, u16 security updates
+    u32 bytes sent a second, u16 pieces of jobs; and, only where it is known, u16 security updates; and, only
+    where one of them is known, u32 seconds since the last nightly run and u8 its result
 
 A reading that is too large for its field is sent as the largest valid value. Readings change every few seconds, while
 heartbeats go to all nodes several times a second: so the results of encoding and decoding are cached.
@@ -52,10 +53,16 @@ _WIDTHS = {
 here, too."""
 _ACTIVITY = {"received_bytes_per_s": "I", "sent_bytes_per_s": "I", "job_pieces": "H"}
 _UPDATES = {"security_updates": "H"}
-_ALL = _WIDTHS | _ACTIVITY | _UPDATES
+_NIGHTLY = {"nightly_age_s": "I", "nightly_result": "B"}
+_ALL = _WIDTHS | _ACTIVITY | _UPDATES | _NIGHTLY
 _ROWS = {
     row.size: (row, tuple(names), tuple(added))
-    for names, added in ((_ALL, _UPDATES), (_WIDTHS | _ACTIVITY, _ACTIVITY), (_WIDTHS, {}))
+    for names, added in (
+        (_ALL, _NIGHTLY),
+        (_WIDTHS | _ACTIVITY | _UPDATES, _UPDATES),
+        (_WIDTHS | _ACTIVITY, _ACTIVITY),
+        (_WIDTHS, {}),
+    )
     for row in [struct.Struct("!" + "".join(names.values()))]
 }
 """The row layouts by length, the longest first, each with its readings and those that the next shorter one lacks."""

@@ -326,6 +326,8 @@ MEASURES = (
     Measure("sent_bytes_per_second", "sent_bytes_per_s", "Recent transmit rate of the network interface."),
     Measure("job_pieces", "job_pieces", "How many spread tasks and Slurm jobs are running."),
     Measure("security_updates", "security_updates", "How many packages have a security update waiting."),
+    Measure("nightly_age_seconds", "nightly_age_s", "The time since the last nightly run of this node."),
+    Measure("nightly_result", "nightly_result", "How that run ended: 0 complete, 1 held back, 2 failed."),
     Measure("clock_synchronised", "clock_synchronised", "Whether the clock is synchronised with a time server."),
     Measure("uptime_seconds", "uptime_s", "How long the board has been up."),
     Measure("fan_rpm", "fan_rpm", "Fan speed in revolutions per minute."),

@@ -18,6 +18,7 @@ from picluster.agent.system.control import fetch_local_status
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S, US_PER_S
 from picluster.core.model.events import EventKind
+from picluster.core.model.nightly import LAST_RUN, LastRun, Nightly
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.signal_orders import Order
 from picluster.core.system.clock import BootClock
@@ -151,10 +152,20 @@ class NotifierRun:
         report."""
         while not self._incidents.empty():
             self._notifier.announce_incident(*self._incidents.get(), _wall_s())
+        self._announce_nightly_run()
         self._notifier.card = read_usage()
         self._notifier.timed_runs = read_results() if self._settings.timers else ()
         self._notifier.observe_cluster(self._fetch_snapshot(), self._now_s(), _wall_s())
         self._shared = None
+
+    def _announce_nightly_run(self) -> None:
+        nightly = self._place.inventory.setting(Nightly)
+        if nightly and nightly.node == self._place.node.name:
+            from picluster.nightly.system.records import read_record  # noqa: PLC0415  only one node needs it
+
+            with suppress(OSError):  # the owner is told that runs have stopped
+                if run := read_record(LastRun, LAST_RUN):
+                    self._notifier.announce_nightly_run(run, _wall_s())
 
     def _run_turn(self) -> None:
         notifier = self._notifier

@@ -37,6 +37,7 @@ class Topic(enum.Enum):
     UPDATE = "update"
     BACKUP = "backup"
     TIMER = "timer"
+    NIGHTLY = "nightly"
     CERTIFICATE = "certificate"
 
     def key(self, subject: str = "") -> str:

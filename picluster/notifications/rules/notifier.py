@@ -15,11 +15,12 @@ from picluster.core.conditions.services import ABSENT_STATES
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, SEEN, EventKind, Severity
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.nightly import LastRun, Nightly
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.timed_commands import TimedRun
 from picluster.core.vitals.card_usage import CardUsage
-from picluster.notifications.rules import upkeep_alerts
+from picluster.notifications.rules import nightly_alerts, upkeep_alerts
 from picluster.notifications.rules.alert import Alert, Topic, join_sentences, shorten_to_one_line, subject_of, topic_of
 from picluster.notifications.rules.alert_timers import BOOT_S, Absences, AlertTimers
 from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment, list_sendable_messages
@@ -284,6 +285,10 @@ class Notifier:
         message = Message(f"{key}#{entry.version + 1}", title.format(subject), text, severity, wall_s, (key,))
         self.ledger = self.ledger.with_message(message, self._receivers).with_entries([Entry(key, since_s=wall_s)])
 
+    def announce_nightly_run(self, run: LastRun, wall_s: float) -> None:
+        """Like `announce_incident`, for the last nightly run of this node. A run is announced only once."""
+        self.ledger = nightly_alerts.record_run(self.ledger, run, self._receivers, wall_s)
+
     def begin_attempts(self, now_s: float) -> Iterator[Attempt]:
         """Yield the deliveries and pings that this node should make now, and mark each as under way. There are none while
         the peers are settling, or if the cluster was last observed more than `SETTLING_S` ago."""
@@ -338,6 +343,7 @@ class Notifier:
             *upkeep_alerts.judge_backups(snapshot),
             *upkeep_alerts.judge_rehearsals(snapshot),
             *upkeep_alerts.judge_timed_runs([*self.timed_runs, *other_runs], self._settings.timers),
+            *nightly_alerts.judge_runs(self.ledger, inventory.setting(Nightly), wall_s),
             *upkeep_alerts.judge_certificate_renewals(snapshot),
             *upkeep_alerts.judge_certificate_expiries(self._settings.certificates, wall_s),
         ]
@@ -348,6 +354,7 @@ class Notifier:
         Only a node's notifier knows whether it has lost power, and that starts after its agent. So those of the
         `running_nodes` are waited for.
         """
+        self.ledger = nightly_alerts.record_switch(self.ledger, self._inventory.setting(Nightly), moment.wall_s)
         announcer = Announcer(self.ledger, self._timers, moment)
         running_s = moment.now_s - self._start.now_s
         peer_reports = self.peers.recent_reports(moment.now_s).values()
@@ -391,6 +398,8 @@ class Notifier:
             return True
         if topic in (Topic.SERVICE, Topic.FAILOVER, Topic.BACKUP, Topic.REHEARSAL):
             return subject not in {service.app_name for service in inventory.services}
+        if topic is Topic.NIGHTLY:
+            return inventory.setting(Nightly) is None
         if key == Topic.CERTIFICATE.key():
             subject = RENEWING_SERVICE
         names = {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from picluster.core.console.dialogue import show_message
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.nightly import Nightly
 from picluster.core.portable.users import identify_user
 from picluster.core.texts.layout import format_table
 from picluster.errors import AccessError, OfflineError, PiclusterError
@@ -19,10 +21,12 @@ from picluster.provision.commands.chosen_nodes import (
     find_other_addresses,
     lacks_network_for,
     load_host_key_verifier,
+    select_nodes,
 )
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.lock import hold_cluster_lock
 from picluster.provision.migrations import refuse_older_release
+from picluster.provision.nodes.nightly_run import await_nightly_run
 from picluster.provision.nodes.pool import Interrupted, NodePool, Outcome
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.nodes.root_access import require_root
@@ -36,6 +40,7 @@ if TYPE_CHECKING:
 TYPED_PASSWORDS: dict[Path, KnownPasswords] = {}
 """The passwords that the user has typed, by the cluster's key file. They stay until the program ends, so a command that logs
 in twice asks only once."""
+_IS_LOCKED: ContextVar[bool] = ContextVar("is_locked", default=False)
 
 
 def identify_controller() -> str:
@@ -101,6 +106,8 @@ def open_session(
 
     try:
         with NodePool(open_shell, prompts) as pool:
+            if _IS_LOCKED.get() and (nightly := inventory.setting(Nightly)):
+                await_nightly_run(pool, select_nodes(inventory, [nightly.node]))
             yield Session(path, inventory, secrets, pool, watcher, connector.credentials.sudo_asked)
     except KeyboardInterrupt as interrupt:
         watcher.clear_display()
@@ -113,10 +120,14 @@ def open_session(
 @contextmanager
 def lock_cluster(path: Path, doing: str) -> Iterator[None]:
     """Lock the cluster of the inventory at `path` during the block. `doing` names the running command for other controllers.
-    Raises ProvisionError if another controller holds the lock."""
+    Sessions within the block first wait for the nightly run. Raises ProvisionError if another controller holds the lock."""
     open_secrets(path)  # reports missing secrets
     with hold_cluster_lock(path.with_suffix(".secrets") / "lock", identify_controller(), doing):
-        yield
+        token = _IS_LOCKED.set(True)
+        try:
+            yield
+        finally:
+            _IS_LOCKED.reset(token)
 
 
 class NodeConnector:

@@ -33,6 +33,7 @@ from picluster.provision.commands.ssh_session import identify_controller, lock_c
 from picluster.provision.facts import FactsQuery
 from picluster.provision.node_context import list_planned_services
 from picluster.provision.nodes.node_client import ask_facts
+from picluster.provision.versions import NIGHTLY_IMAGES
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.service_options import ServiceArgument
 from picluster.services.commands.update_consent import WithoutBackupOption, confirm_irreversible
@@ -327,7 +328,7 @@ def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node:
     """Pin the images from before the update beside the inventory at `path`, and return a sentence on what the next `up` will
     do. Unless the pins cover the whole update, it tells the owner to take the change back in the inventory too."""
     images = open_container_images(path, show_activity)
-    facts = rollout.run_on_nodes([node], lambda _, shell: ask_facts(shell, FactsQuery()))[node]
+    facts = rollout.run_on_nodes([node], lambda _, shell: ask_facts(shell, FactsQuery(stamps=(NIGHTLY_IMAGES,))))[node]
     references = {service.name: service.container.image for service in group.services if service.container}
     are_pinned = [
         images.pin_earlier_image(references.get(name, ""), image_id, facts) for name, image_id in previous.images.items()

@@ -19,12 +19,14 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.file_format import describe_newer_format
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.nightly import Nightly
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.inventory.images.builds import is_built_image
 from picluster.provision.facts import Facts
@@ -32,7 +34,7 @@ from picluster.provision.node_context import NodeImage, list_planned_services
 from picluster.provision.plan import Plan
 from picluster.provision.remote.steps.images import LoadImage
 from picluster.provision.steps import StoredBlob
-from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
+from picluster.provision.versions import NIGHTLY_IMAGES, PartKind, Version, VersionPart, stamp_name
 from picluster.services.builds.pins import read_origin, read_wanted_bases, record_origin
 from picluster.services.containers.image import (
     WRONG_BOARD,
@@ -47,6 +49,7 @@ from picluster.services.containers.image import (
 )
 from picluster.services.containers.image_facts import add_image_facts, presume_volumes
 from picluster.services.containers.install import find_installed_image_id
+from picluster.services.containers.nightly_images import NightlyImage, choose_pin, merge_records
 from picluster.services.updates.versions import compute_part_digest
 
 REPORT_S = 10.0
@@ -86,6 +89,7 @@ class InstalledImage:
     platforms: Platforms
     """The variants that this node can run."""
     version: Version
+    nightly_stamp: str = ""
 
     def is_release(self, digest: str) -> bool:
         """Tell whether the node has got it while its tag was pinned to this digest."""
@@ -146,6 +150,8 @@ class ContainerImages:
     """Digests that count instead of those in `notes`, whose update has to wait."""
     review_builds: Callable[[Inventory, Mapping[str, Facts]], Mapping[str, NodeImage]] | None = None
     """Returns placeholders for the images that have to be built first. A plan with one must only be shown."""
+    adopted: set[str] = field(default_factory=set)
+    """The references whose pins are images that the nightly run has brought, and that still run."""
     _installed: dict[str, list[InstalledImage]] = field(default_factory=dict)
     """The images of the surveyed nodes."""
     _given: dict[str, bytes] = field(default_factory=dict)
@@ -161,6 +167,7 @@ class ContainerImages:
         """
         self._refusals.clear()
         self._installed |= {node: [*list_installed_images(inventory, node, one)] for node, one in facts.items()}
+        self._adopt_nightly_images(inventory, facts)
         unbuilt = self.review_builds(inventory, facts) if self.review_builds else {}
         images_by_node: dict[str, dict[str, NodeImage | str]] = {}
         for name, node_facts in facts.items():
@@ -177,6 +184,30 @@ class ContainerImages:
         self.keep_cached({*digests, *self.kept.values()} - {""})
         return images_by_node
 
+    def _adopt_nightly_images(self, inventory: Inventory, facts: Mapping[str, Facts]) -> None:
+        """Pin each tag to the image that the nightly run has installed since, in the notes only."""
+        containers = {service.name: service.container for service in inventory.services if service.container}
+        images = [image for images in self._installed.values() for image in images if image.service in containers]
+        if inventory.setting(Nightly) and containers.keys() - {image.service for image in images}:
+            images = [image for image in self._find_installed_images() if image.service in containers]
+        stamps = (*(one.stamps.get(NIGHTLY_IMAGES, "") for one in facts.values()), *(one.nightly_stamp for one in images))
+        record = merge_records(dict.fromkeys(stamps))
+        for reference in sorted(record.keys() & {container.image for container in containers.values()}):
+            versions = (image.version for image in images if containers[image.service].image == reference)
+            version = max(versions, key=lambda version: version.number, default=None)
+            pin = self.notes.get(reference, "")
+            chosen = choose_pin(pin, record[reference], version, partial(self._try_fetching_digest, reference))
+            if chosen != pin:
+                self.emit(f"keeping the image of {reference} that the nightly run has installed")
+                self._replace_pin(reference, chosen)
+            if chosen == (record[reference].find_installed(version) if version else record[reference].running):
+                self.adopted.add(reference)
+
+    def _try_fetching_digest(self, reference: str) -> str:
+        with suppress(ImageError):
+            return self.fetch_latest_digest(reference)
+        return ""
+
     def fetch_latest_digest(self, reference: str) -> str:
         """Ask the registry for the digest of the image that the tag names now. Raises ImageError."""
         parsed = Reference.read(reference)
@@ -185,18 +216,24 @@ class ContainerImages:
     def pin_digests(self, digests: Notes) -> None:
         """Pin each image reference to its new digest, remember the digests that are replaced, and save the notes."""
         for reference, digest in digests.items():
-            earlier = [self.notes.get(reference, ""), *self.notes.get(reference + EARLIER, "").split()]
-            if replaced_digests := [other for other in dict.fromkeys(earlier) if other not in ("", digest)]:
-                self.notes[reference + EARLIER] = " ".join(replaced_digests[:MOST_EARLIER])
-            self.notes |= {**presume_volumes(self.notes, reference), reference: digest}
+            self._replace_pin(reference, digest)
         self.keep(self.notes)
+
+    def _replace_pin(self, reference: str, digest: str) -> None:
+        earlier = [self.notes.get(reference, ""), *self.notes.get(reference + EARLIER, "").split()]
+        if replaced_digests := [other for other in dict.fromkeys(earlier) if other not in ("", digest)]:
+            self.notes[reference + EARLIER] = " ".join(replaced_digests[:MOST_EARLIER])
+        self.notes |= {**presume_volumes(self.notes, reference), reference: digest}
 
     def pin_earlier_image(self, reference: str, image: str, facts: Facts) -> bool:
         """Pin the tag to an image that it had earlier, and return whether that image is among the remembered ones.
 
         `image` is the image's ID, or the digest of its manifest for a node with these facts.
         """
-        for digest in self.notes.get(reference + EARLIER, "").split():
+        digests = self.notes.get(reference + EARLIER, "").split()
+        if offered := merge_records([facts.stamps.get(NIGHTLY_IMAGES, "")]).get(reference, NightlyImage()).offered:
+            digests += filter(None, (self.notes.get(reference), *offered[:MOST_EARLIER]))  # it may not be adopted yet
+        for digest in digests:
             candidate = replace(self, notes={reference: digest}, kept={})._try_resolve_image(reference, facts)
             if isinstance(candidate, NodeImage) and image in (candidate.number, candidate.digest):
                 if is_built_image(reference):
@@ -204,6 +241,10 @@ class ContainerImages:
                 self.pin_digests({reference: digest})
                 return True
         return False
+
+    def resolve_pinned_image(self, reference: str, facts: Facts) -> NodeImage:
+        """Return the variant of the image for a node with these facts. Raises ImageError or ProvisionError."""
+        return self._resolve_image(reference, facts)
 
     def find_obtainable_image(self, reference: str, facts: Facts) -> NodeImage | None:
         """Return the pinned image if this machine has all of it, or a node that answers has it."""
@@ -369,7 +410,8 @@ def list_installed_images(inventory: Inventory, node: str, facts: Facts) -> Iter
     for service in inventory.services:
         if number := find_installed_image_id(service.name, facts):
             version = Version.from_stamp_text(facts.stamps.get(stamp_name(service.name), ""))
-            yield InstalledImage(node, service.name, number, list_node_platforms(facts), version)
+            nightly_stamp = facts.stamps.get(NIGHTLY_IMAGES, "")
+            yield InstalledImage(node, service.name, number, list_node_platforms(facts), version, nightly_stamp)
 
 
 @dataclass

@@ -21,7 +21,7 @@ from picluster.provision.node_context import NodeContext, NodeImage, list_planne
 from picluster.provision.plan import RESTART_NOTICE, Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
-from picluster.provision.versions import stamp_name
+from picluster.provision.versions import NIGHTLY_IMAGES, stamp_name
 from picluster.services.builds.install import BuildCache
 from picluster.services.card.install import DamagedCard, list_verification
 from picluster.services.containers import docker_defaults
@@ -93,7 +93,7 @@ def build_fact_query(inventory: Inventory, node: Node) -> FactsQuery:
     return FactsQuery(
         secrets=tuple(images),
         links=tuple(image_link_path(service.name) for service in services if service.container),
-        stamps=tuple(stamp_name(service.name) for service in services),
+        stamps=(*(stamp_name(service.name) for service in services), NIGHTLY_IMAGES),
         devices=tuple(dict.fromkeys(devices)),
         sizes=volume_space.list_image_paths(inventory, node.name),
         space=(COPIES,) if volume_space.list_image_paths(inventory, node.name) else (),

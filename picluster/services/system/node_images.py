@@ -21,7 +21,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
-from picluster.provision.versions import stamp_name
+from picluster.provision.versions import NIGHTLY_IMAGES, stamp_name
 from picluster.services.containers.image_choice import InstalledImage, list_installed_images
 from picluster.services.containers.install import image_link_path, image_marker_path
 from picluster.services.system.image_archives import store_archive
@@ -76,7 +76,7 @@ class NodeImages:
         question = FactsQuery(
             secrets=tuple(map(image_marker_path, names)),
             links=tuple(map(image_link_path, names)),
-            stamps=tuple(map(stamp_name, names)),
+            stamps=(*map(stamp_name, names), NIGHTLY_IMAGES),
         )
         nodes = [node for node in self._inventory.nodes if node.name not in (*surveyed, *self._images)]
         outcomes = self._pool.run_on_each(nodes, lambda _node, shell: ask_facts(shell, question), ASK_S, quietly=True)

@@ -12,6 +12,10 @@ LEFTOVERS = {
         r"file /(srv/.*|var/lib/picluster-(logs|rehearsals|backup(/\.ssh|/repository)?)|var/cache/picluster-backup)",
         r"file /etc/sysusers.d/picluster-backup.conf|line /etc/passwd picluster-backup:.*",
     ],
+    "the account of the nightly run stays, without a key to log in with": [
+        r"file /etc/sysusers.d/picluster-nightly.conf|line /etc/passwd picluster-nightly:.*",
+        r"file /var/lib/picluster-nightly(/\.ssh)?",
+    ],
     "the units that clean up after services stay: logs, a full card": [
         r"(file /etc/systemd/system/|enabled |running )picluster-(logs|card|verify)\.(service|timer|path)",
     ],

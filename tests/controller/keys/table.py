@@ -101,6 +101,7 @@ STRIP = 'nodes.pi2.lights = { board = "apa102", pins = { data = 23, clock = 24 }
 EVERYTHING = f"""{BASE}{DHCP}{FENCED}{HELPER}{CHECK}{BACKUP}
 {TIMER}{BROKER}{HUB}{SITE}{SPREAD_SITE}{PUBLIC}{WIFI}{STRIP}{ADDRESS}
 access.sudo_password = false
+nightly.apps = ["notes"]
 addresses.spare.was = "pi1"
 apps.notes = {{ disposable = ["/cache"], calls = ["broker:1883"], disks = {{ pi1 = "SERIAL1" }} }}
 nodes.pi1 = {{ lights.board = "traffic-hat", power.secret = "one" }}
@@ -438,4 +439,12 @@ ROWS = (
     ),
     # A second service has data, since the Pis keep their keys when no service is backed up any more.
     *rows("backup", BACKUP + OTHER_VOLUME, without=('["box"]', "[]")),
+    *rows(
+        "nightly",
+        APP,
+        at=('"01:00"', '"02:00"'),
+        node=('"pi2"', '"pi3"'),
+        apps=('["notes"]', "[]"),
+        may_pause=('["notes"]', "[]"),
+    ),
 )

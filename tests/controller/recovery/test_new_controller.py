@@ -93,7 +93,7 @@ def test_the_files_of_the_last_up_replace_those_of_the_backup(tmp_path, monkeypa
     for name, own in on_pis.items():
         (tmp_path / name).write_bytes(encrypt_with_password(pack(text=own), PASSWORD))
     repository = {PASSWORD.partition(" ")[0]: encrypt_with_password(pack(), PASSWORD)}
-    monkeypatch.setattr(lost_controller, "archive_in_repository", lambda _place, word: (repository[word], {"removed"}))
+    monkeypatch.setattr(lost_controller, "archive_in_repository", lambda _place, word: (repository[word], {"removed"}, ()))
     monkeypatch.setattr(lost_controller, "typed", lambda _question, secret: typed if secret else "")
     monkeypatch.setattr(lost_controller, "open_session", open_session)
     assert lost_controller.restore_controller_files(str(tmp_path), tmp_path).read_text() == text

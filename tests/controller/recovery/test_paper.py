@@ -11,7 +11,7 @@ import pytest
 from picluster.backup.commands.sheet import sheet
 from picluster.backup.job import BackupJob
 from picluster.backup.places import CLUSTER_FILES
-from picluster.backup.system.node_files import read_revoked_credentials
+from picluster.backup.system.node_files import read_nightly_images, read_revoked_credentials
 from picluster.backup.system.password import decrypt_with_password
 from picluster.controller.commands import recover
 from picluster.controller.commands.generated_secrets import record_that_cluster_had_data
@@ -23,6 +23,7 @@ from picluster.controller.recovery.system.controller_files import unpack_control
 from picluster.core.model.backup import Backup
 from picluster.errors import BackupError, PiclusterError
 from picluster.provision.secrets import open_secrets
+from picluster.services.containers.nightly_images import NightlyImage, format_record
 from tests.backup import test_secrets
 from tests.backup.test_job import Desk
 from tests.backup.test_secrets import material
@@ -60,7 +61,7 @@ def test_the_sheet_has_password_credentials_and_a_command_for_each_place(path):
 
 @pytest.mark.slow
 @pytest.mark.needs("restic")
-def test_a_backup_names_the_removals_that_its_archive_has_missed(tmp_path, monkeypatch):
+def test_a_backup_names_the_removals_and_images_that_its_archive_has_missed(tmp_path, monkeypatch):
     desk = Desk(tmp_path)
     make_repository(tmp_path / "repository", "word")
     (archive := tmp_path / "cluster.enc").write_text("archive")
@@ -68,9 +69,12 @@ def test_a_backup_names_the_removals_that_its_archive_has_missed(tmp_path, monke
     node = replace(
         desk.job._dependencies, cluster_files=(str(archive),), list_revoked=lambda: read_revoked_credentials(record)
     )
+    (stamp := tmp_path / "stamp").write_text(format_record({"a:1": NightlyImage(running="sha256:1f", earlier=("0e",))}))
+    node = replace(node, list_nightly_images=lambda: read_nightly_images(stamp))
     assert BackupJob(node, Backup("pi3")).back_up(desk.service).failure == ""
     monkeypatch.setattr(controller_files, "CLUSTER_FILES", str(archive))
-    assert controller_files.archive_in_repository(str(tmp_path / "repository"), "word") == (b"archive", {"0a1b", "2c3d"})
+    found = controller_files.archive_in_repository(str(tmp_path / "repository"), "word")
+    assert found == (b"archive", {"0a1b", "2c3d"}, ["sha256:1f-0e"])
 
 
 @pytest.mark.slow

@@ -70,6 +70,8 @@ vitals = st.builds(
     sent_bytes_per_s=st.none() | st.integers(0, 2**32 - 2),
     job_pieces=st.none() | st.integers(0, 2**16 - 2),
     security_updates=st.none() | st.integers(0, 2**16 - 2),
+    nightly_age_s=st.none() | st.integers(0, 2**32 - 2),
+    nightly_result=st.none() | st.integers(0, 2),
 )
 heartbeats = st.builds(
     Heartbeat,

@@ -21,6 +21,7 @@ INVENTORY = SimpleNamespace(
     services=(Service("wiki", "wiki.service", RunMode.ONCE, app="notes"),),
     configuration=Configuration(1, NAMES, ()),
     backup=None,
+    setting=lambda _kind: None,
 )
 SETTINGS = Settings(
     "key", tuple(Receiver(kind.value, kind, kind.value, "https://example.org/") for kind in (Kind.NTFY, Kind.PING))

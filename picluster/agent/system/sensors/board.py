@@ -6,6 +6,7 @@ Each method reads one sensor and may raise an error if it is missing. Then the v
 from __future__ import annotations
 
 import errno
+import json
 import os
 import re
 import time
@@ -16,6 +17,7 @@ from typing import TypeVar
 from picluster.agent.companion.part_states import PartStates
 from picluster.agent.system.sensors.calls import Calls
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.nightly import LAST_RUN
 from picluster.core.model.vitals import JOB_FILES, SECURITY_UPDATES, Vitals
 from picluster.core.mount_table import parse_mounts
 
@@ -92,6 +94,7 @@ class Sensors:
         interface = try_sensor(self._choose_interface)
         link = self._sys / "class/net" / (interface or "none")
         received, sent = try_sensor(lambda: self._measure_traffic(link)) or (None, None)
+        nightly_age_s, nightly_result = try_sensor(self._read_nightly_run) or (None, None)
         return Vitals(
             temperature_c=try_sensor(lambda: self._read_and_report("temperature sensor", self._read_temperature_c)),
             throttled=try_sensor(lambda: self._read_and_report("voltage sensor", self._read_throttled_bits)),
@@ -121,7 +124,13 @@ class Sensors:
             sent_bytes_per_s=sent,
             job_pieces=try_sensor(self._count_job_pieces),
             security_updates=try_sensor(lambda: int(read_text(self._root / SECURITY_UPDATES.lstrip("/")))),
+            nightly_age_s=nightly_age_s,
+            nightly_result=nightly_result,
         )
+
+    def _read_nightly_run(self) -> tuple[int, int]:
+        run = json.loads((self._root / LAST_RUN.lstrip("/")).read_bytes())
+        return max(0, int(time.time() - run["ended_s"])), int(run["result"])
 
     def _read_and_report(self, name: str, sensor: Callable[[], Value]) -> Value:
         """Read a sensor, and record it as failed from its second fault in a row."""

@@ -79,6 +79,8 @@ class LocalFolder:
     """If this is given, other services keep the files and images that they have."""
     own_inventory: Inventory | None = None
     """The owner's inventory, if `inventory` has services from the Pis."""
+    adopted_images: Collection[str] = ()
+    """`ContainerImages.adopted`, which planning fills."""
 
     def read(self) -> LocalCopy:
         pinned = self.get_pinned_images()
@@ -96,6 +98,7 @@ class LocalFolder:
             asked=_describe_run({**_digest_text(self.material.inventory_text), **run_files}),
             waiting=frozenset(own_files.keys() - run_files.keys()),
             if_outdated=self.if_outdated,
+            adopted=frozenset(map(_name_image, self.adopted_images)),
             own_with_values=_digest_with_values(self.own_inventory or self.inventory, self.own_text),
             admitted=dict(
                 list_removal_commands(self.inventory, self.installed_files.merge_into(self.material).service_secrets)
@@ -134,7 +137,11 @@ def _list_service_files(
             if (archive := contents.files.get(seed_name(seed))) and archive.content:
                 yield f"the files in {seed.volume}/{seed.path}", _read_names_and_contents(archive.content)
         if service.container and service.container.image in pinned:
-            yield f"the image {service.container.image}", pinned[service.container.image].encode()
+            yield _name_image(service.container.image), pinned[service.container.image].encode()
+
+
+def _name_image(reference: str) -> str:
+    return f"the image {reference}"
 
 
 def has_waiting_edits(session: Session, services: Sequence[Service]) -> bool:

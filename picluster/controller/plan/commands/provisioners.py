@@ -93,6 +93,7 @@ class ProvisionerFactory:
             settings.installed_files,
             _list_updated_services(settings, inventory) if settings.names else None,
             own,
+            self._images.adopted,
         )
         edits = EditGuard(
             inventory,

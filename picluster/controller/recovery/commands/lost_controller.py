@@ -23,6 +23,8 @@ from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.services.commands.container_images import open_container_images
+from picluster.services.containers.nightly_images import find_later_pins
 
 HOST = re.compile(
     r"""(?:[\w.-]+@)?
@@ -57,13 +59,17 @@ def restore_controller_files(place: str, folder: Path) -> Path:
     """
     parse_backup_host(place)  # before the password is typed
     password = asked_line()
-    archive, revoked = fetched_archive(place, password)
+    archive, revoked, nightly_images = fetched_archive(place, password)
     try:
         path = unpack_controller_files(archive, folder)
         if (folder / "outside").is_dir():
             show_message("! files from outside the inventory's folder are in outside/. Move them to their original paths")
-        if len(node_archives := fetch_archives_from_nodes(path)) == 1:
+        has_node_archives = bool(node_archives := fetch_archives_from_nodes(path))
+        if len(node_archives) == 1:
             unpack_controller_files(_decrypt_archive(node_archives.pop(), password), folder, archive)
+        if nightly_images and not has_node_archives:  # otherwise the nodes tell which images run
+            images = open_container_images(path, show_message)
+            images.pin_digests(find_later_pins(images.notes, nightly_images))
         record_that_cluster_had_data(path)
         inventory = read_for_nodes(path)[0]
         with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
@@ -111,19 +117,19 @@ def parse_backup_host(place: str) -> tuple[str, int] | None:
     raise BackupError(f"--from {place} is not a backup location. {fix}")
 
 
-def fetched_archive(place: str, password: str) -> tuple[bytes, Collection[str]]:
+def fetched_archive(place: str, password: str) -> tuple[bytes, Collection[str], Collection[str]]:
     """Return the decrypted archive of the controller's files, from a repository, a folder, or the Pi with the repository;
-    and the removed credentials that the backups name. A Pi tells its own later. Raises BackupError.
+    and the removed credentials and nightly images that the backups name. A Pi tells its own later. Raises BackupError.
 
     `password` decrypts the archive; its first word also opens a repository, and the SSH key for a Pi is derived from it.
     """
     if (host := parse_backup_host(place)) is None:
-        archive, revoked = archive_in_repository(place, password.partition(" ")[0])
-        return _decrypt_archive(archive, password), revoked
+        archive, revoked, nightly_images = archive_in_repository(place, password.partition(" ")[0])
+        return _decrypt_archive(archive, password), revoked, nightly_images
     from picluster.backup.paper_key import derive_paper_key  # noqa: PLC0415  its library is slow to load
     from picluster.controller.recovery.ssh.paper_login import archive_on_node  # noqa: PLC0415  paramiko is slow to load
 
-    return _decrypt_archive(archive_on_node(*host, derive_paper_key(password)[0]), password), ()
+    return _decrypt_archive(archive_on_node(*host, derive_paper_key(password)[0]), password), (), ()
 
 
 def _decrypt_archive(archive: bytes, password: str) -> bytes:

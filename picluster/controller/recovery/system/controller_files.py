@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.repository import FOLDER, TAG
-from picluster.backup.versions import REVOKED_PREFIX
+from picluster.backup.versions import NIGHTLY_PREFIX, REVOKED_PREFIX
 from picluster.core.portable.atomic import write_atomically
 from picluster.core.portable.permissions import make_private_directory
 from picluster.core.portable.processes import start
@@ -25,9 +25,9 @@ from picluster.provision.secrets import SUFFIX
 from picluster.services.mounted_folders.local_folders import NOT_BROUGHT, has_other_files
 
 
-def archive_in_repository(place: str, password: str) -> tuple[bytes, set[str]]:
-    """Return the archive of the controller's files from the newest backup in a restic repository, still encrypted, and
-    the removed credentials that any backup names.
+def archive_in_repository(place: str, password: str) -> tuple[bytes, set[str], list[str]]:
+    """Return the archive of the controller's files from the newest backup in a restic repository, still encrypted; the
+    removed credentials that any backup names; and what the newest says of the images of the nightly run.
 
     Credentials come from the environment. Raises BackupError. `place` is the repository's address or a folder that contains
     it, and `password` is restic's. RESTIC_REPOSITORY is used instead if it differs from `place` only by a login.
@@ -59,9 +59,9 @@ def archive_in_repository(place: str, password: str) -> tuple[bytes, set[str]]:
     newest = max(versions, key=lambda snapshot: datetime.fromisoformat(snapshot["time"]))
     parts = (run_restic("dump", newest["id"], path) for path in sorted(newest["paths"]) if path.startswith(CLUSTER_FILES))
     patterns = (pattern for snapshot in snapshots for pattern in snapshot.get("excludes") or ())
-    return b"".join(parts), {
-        pattern.removeprefix(REVOKED_PREFIX) for pattern in patterns if pattern.startswith(REVOKED_PREFIX)
-    }
+    revoked = {pattern.removeprefix(REVOKED_PREFIX) for pattern in patterns if pattern.startswith(REVOKED_PREFIX)}
+    images = [one.removeprefix(NIGHTLY_PREFIX) for one in newest.get("excludes") or () if one.startswith(NIGHTLY_PREFIX)]
+    return b"".join(parts), revoked, images
 
 
 def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes = b"") -> Path:

@@ -35,6 +35,8 @@ WHOLLY_OURS = (
     "/var/lib/picluster-rehearsals",
     "/var/lib/picluster-orders",
     "/var/lib/picluster-logs",
+    "/var/lib/picluster-nightly",
+    "/var/cache/picluster-nightly",
 )
 """Directories that are removed with their content."""
 

@@ -1,0 +1,1 @@
+"""The verb `nightly`, and the run itself."""

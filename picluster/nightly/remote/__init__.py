@@ -1,0 +1,1 @@
+"""What the nightly run calls on the nodes."""

@@ -1,0 +1,1 @@
+"""The logins and records of the nightly run."""
