@@ -13,7 +13,7 @@ ADD_SOURCE = f"echo '{SOURCE}' >/etc/apt/sources.list.d/security.list"
 """A shell line for a Pi."""
 
 
-def publish(world, number, *names, replaced=None):
+def publish(world, number, *names, replaced=None, needs_reboot=False):
     """Offers update `number` of these packages. `replaced` has other contents for some of their programs, by path."""
     archive = world.directory / "packages/security"
     archive.mkdir(exist_ok=True)
@@ -27,6 +27,9 @@ def publish(world, number, *names, replaced=None):
             for path, text in (replaced or {}).items():
                 if (tree / path).exists():
                     (tree / path).write_text(text)
+            if needs_reboot:
+                (tree / "DEBIAN/postinst").write_text("#!/bin/sh\ntouch /run/reboot-required\n")
+                (tree / "DEBIAN/postinst").chmod(0o755)
             build = ["dpkg-deb", "--build", "-Znone", tree, archive / f"{name}_{number}.deb"]
             subprocess.run(build, check=True, stdout=subprocess.DEVNULL)
     apt_repository.build_repository(archive)
