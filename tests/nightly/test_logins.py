@@ -7,6 +7,7 @@ import tomllib
 
 import pytest
 
+from picluster.controller.cluster.commands.node_set_up import forget_host_key, make_host_key
 from picluster.core.model.nightly import Nightly
 from picluster.core.system.files import create_file
 from picluster.errors import AccessError
@@ -54,6 +55,15 @@ def test_the_key_is_replaced_with_the_node_in_charge_and_with_each_key_of_the_cl
         make_secrets(path, [], Keyring.fresh, make_key_pair, create_file)
         keys.add(derive(path).public_key)
     assert len(keys) == 4
+
+
+def test_the_old_card_of_a_replaced_node_loses_its_login(path):
+    keys = []
+    for replaced in ("pi2", "pi3", "pi2"):
+        forget_host_key(path, replaced)
+        make_host_key(path, replaced)
+        keys.append(derive(path).public_key)
+    assert keys[0] == keys[1] != keys[2]
 
 
 def test_a_name_that_has_left_the_inventory_is_only_a_warning():

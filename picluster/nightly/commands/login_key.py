@@ -1,7 +1,7 @@
 """The SSH key of the nightly run.
 
-It is derived from the controller's key, the cluster key and the name of the node in charge. So each copy of the secrets
-installs the same key, no node can compute it, and it is replaced whenever one of the three changes.
+It is derived from the controller's key, the cluster key, and the name and card of the node in charge. So each copy of the
+secrets installs the same key, no node can compute it, and it is replaced whenever one of these changes.
 """
 
 from __future__ import annotations
@@ -37,7 +37,9 @@ def prepare_login(inventory_path: str, inventory: Inventory) -> NightlyLogin | N
         return None
     secrets = open_secrets(Path(inventory_path))
     controller_key = b"".join(secrets.controller_key_path.read_bytes().split())
-    purpose = b" ".join((b"picluster nightly", settings.node.encode(), *secrets.read_cluster_key().split()))
+    card_key = secrets.read_host_key(settings.node)  # `node replace` makes a new one
+    node = f"{settings.node} {card_key.text if card_key else ''}"
+    purpose = b" ".join((b"picluster nightly", node.encode(), *secrets.read_cluster_key().split()))
     return NightlyLogin(*format_key_pair(hmac.digest(controller_key, purpose, "sha256")), partial(read_host_keys, secrets))
 
 
