@@ -2,8 +2,8 @@
 
 It calls functions for the controller (`picluster.provision.nodes.requests.call`), which stand in the folder `remote` of
 their feature. Nothing is installed for it. The controller starts `COMMAND` on the node and sends `payload()`, the text of
-`program` and of what that imports. Any other module travels with the first call that needs it, and exists only in that
-process's memory. So both ends always have the same version.
+`program` and of what that imports. Any other module travels with the first call that needs it. So both ends always have
+the same version. The node keeps only the bytecode, in memory, for the next session that sends the same text.
 
     controller                                   node
     COMMAND, by sudo                   ──▶
@@ -39,7 +39,7 @@ BOOT = (
     "import gc,json,os,sys,zlib;gc.disable();i=sys.stdin.buffer;v=sys.version_info[:2];"
     'print("picluster ready",flush=True);s=json.loads(zlib.decompress(i.read(int(i.readline()))));'
     f'v<(3,11) and sys.exit(print(json.dumps(dict(kind="failed",error="{OLD_PYTHON}"%v))));'
-    'exec(s["picluster.provision.software.standalone_loader"]);sys.meta_path.insert(0,ModuleFinder(s,{}));'
+    'exec(s["picluster.provision.software.standalone_loader"]);sys.meta_path.insert(0,ModuleFinder(s));'
     "import picluster.provision.remote.program as p;os._exit(p.main(i,sys.stdout.buffer))"
 )
 """One line without single quotes, which any Python 3 can read. The process is short and flushes its output, so it skips

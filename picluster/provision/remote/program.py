@@ -67,7 +67,7 @@ def _answer_request(channel: ControllerChannel) -> bool:
         request = channel.read_request()
         node = Node(str(request.get("root", "/")), controller=channel)
         if "sources" in request:
-            sys.meta_path.insert(0, ModuleFinder(json.loads(zlib.decompress(binascii.a2b_base64(request["sources"]))), {}))
+            sys.meta_path.insert(0, ModuleFinder(json.loads(zlib.decompress(binascii.a2b_base64(request["sources"])))))
         with hold_work_locks(map(node.locate, request.get("work_locks", ()))):
             channel.send("result", value=run_call(node, request))
     except Busy as busy:

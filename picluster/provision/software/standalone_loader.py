@@ -18,7 +18,8 @@ class ModuleFinder:
     """Imports the program's modules (PEP 451). The packages above them are empty. It goes first in `sys.meta_path`, so
     that an installed picluster of another version is not used."""
 
-    def __init__(self, sources: dict[str, str], bytecode: dict[str, bytes]) -> None:
+    def __init__(self, sources: dict[str, str], bytecode: dict[str, bytes] | None = None) -> None:
+        """Without `bytecode`, that of each module is kept by itself."""
         self._sources = sources
         self._bytecode = bytecode
         self._packages = {name.rsplit(".", depth)[0] for name in sources for depth in range(1, name.count(".") + 1)}
@@ -35,7 +36,9 @@ class ModuleFinder:
     def exec_module(self, module: object) -> None:
         name = vars(module)["__name__"]
         if name in self._sources:
-            code = self._bytecode.get(name) or compile_module(name, self._sources[name])
+            source = self._sources[name]
+            bytecode = load_module_bytecode(name, source) if self._bytecode is None else self._bytecode
+            code = bytecode.get(name) or compile_module(name, source)
             exec(marshal.loads(code), vars(module))  # noqa: S102, S302  this program has compiled it
 
 
@@ -66,6 +69,12 @@ def load_bytecode(entry: str, digest: str, sources: dict[str, str]) -> dict[str,
             os.unlink(draft)
         return {}
     return dict(bytecode)
+
+
+def load_module_bytecode(name: str, source: str) -> dict[str, bytes]:
+    from importlib.util import source_hash  # noqa: PLC0415  programs in one file do not need it
+
+    return load_bytecode(f"sent.{name}", source_hash(source.encode()).hex(), {name: source})
 
 
 def run_program(entry: str, digest: str, sources: dict[str, str]) -> None:

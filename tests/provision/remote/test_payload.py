@@ -25,7 +25,8 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.requests import call
 from picluster.provision.remote import COMMAND, FIRST_MODULES, RequestEncoder, payload
 from picluster.provision.remote.node import do_nothing
-from picluster.provision.software.standalone import collect_sources
+from picluster.provision.software.standalone import LOADER, collect_sources
+from picluster.provision.software.standalone_loader import BYTECODE
 from picluster.provision.steps import Step
 from picluster.services.layers.remote.fresh_layers import LayerPlace, measure_layer, withdraw_fresh_layer
 from tests.controller.shells import Answering
@@ -124,6 +125,19 @@ def test_a_python_that_is_too_old_is_named():
     output = subprocess.run([sys.executable, "-c", boot], input=sent, capture_output=True, check=True, timeout=60).stdout
     with pytest.raises(ProvisionError, match=r"its Python is 3\.9, but picluster needs 3\.11"):
         send(Answering([json.loads(output.splitlines()[1])]), call(do_nothing))
+
+
+def test_a_sent_module_is_compiled_again_only_if_its_text_has_changed(tmp_path):
+    loader = collect_sources(LOADER)[LOADER].replace(BYTECODE, str(tmp_path))
+
+    def run(text):
+        program = f"{loader}\nsys.meta_path.insert(0, ModuleFinder({{'word': {text!r}}}))\nimport word"
+        output = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True, timeout=60).stdout
+        [file] = tmp_path.iterdir()
+        return output.strip(), file.stat().st_ino
+
+    assert run("print(1)") == run("print(1)")
+    assert run("print(2)")[0] == b"2"
 
 
 def test_a_module_travels_once_with_its_first_call():
