@@ -81,6 +81,19 @@ def test_images_with_a_common_layer_are_loaded_in_one_run(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
+def test_the_store_is_not_asked_for_if_the_image_appears_in_the_usual_one(tmp_path):
+    step = image_step("one", Blob(layer()))
+    with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman:
+        node = make_node(tmp_path, Path(place), podman, step)
+        node.locate(STORE).mkdir(parents=True)
+        node.locate(f"{STORE}/overlay-images").symlink_to(Path(place, "store/vfs-images"))
+        apply_steps(node, step)
+        assert "info" not in Path(place, "calls").read_text().split()
+        assert node.state_path("images/one").readlink() == Path(place, "store/vfs-images", step.number)
+
+
+@pytest.mark.slow
+@pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 def test_services_with_the_same_image_call_podman_as_often_as_one(tmp_path):
     first = image_step("one", Blob(layer()))
     with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman:

@@ -24,7 +24,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.node_stores import Fate
 from picluster.core.portable.atomic import sync_directory
 from picluster.provision.remote.failure import Failure, build_write_failure
-from picluster.provision.remote.layers import LOADING, list_stored_layers, read_image_layers, read_loading_note
+from picluster.provision.remote.layers import LOADING, STORE, list_stored_layers, read_image_layers, read_loading_note
 from picluster.provision.remote.manifest import Entry, ensure_state_directory
 from picluster.provision.remote.step_context import StepContext
 from picluster.provision.remote.steps.files import put_file, put_link
@@ -37,7 +37,7 @@ LOAD_TIMEOUT_S = 1_800.0
 """The time that Podman gets to load an image, which is enough for a large one on a slow card."""
 VERSION = b"Directory Transport Version: 1.1\n"
 MEDIA_TYPE = "application/vnd.oci.image"
-STORE = "{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images"
+STORE_FORMAT = "{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images"
 
 
 @frozen_dataclass
@@ -90,10 +90,14 @@ def _store_image(context: StepContext, step: LoadImage, name: str) -> list[Path]
         note = {"image": image_id, "layers": list(read_image_layers(node))}
         put_file(node.locate(LOADING), json.dumps(note).encode(), 0o600)
         context.wait("unpacking the image")
+        usual_place = node.locate(f"{STORE}/overlay-images/{image_id}")
+        was_there = usual_place.exists()
         _pull_image(context, step.manifest, blobs)
+        if usual_place.exists() and not was_there:  # `podman info` takes longer than loading a small image
+            context.image_store = str(usual_place.parent.resolve())
     node.commands.run("podman", "tag", image_id, name)
     if not context.image_store:
-        [context.image_store] = node.commands.run("podman", "info", "--format", STORE)
+        [context.image_store] = node.commands.run("podman", "info", "--format", STORE_FORMAT)
     node.commands.run("sync", "--file-system", context.image_store, most_s=LOAD_TIMEOUT_S)
     node.locate(LOADING).unlink(missing_ok=True)
     sync_directory(node.locate(LOADING).parent)
