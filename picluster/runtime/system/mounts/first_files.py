@@ -12,6 +12,7 @@ from picluster.core.portable.processes import run
 from picluster.runtime.layer_places import SET_ASIDE
 from picluster.runtime.places import INSIDE
 from picluster.runtime.system.mounts.folders import Folder, find_folder, open_folder, remove_tree, split_path
+from picluster.runtime.system.mounts.image_origin import identify_origin
 from picluster.runtime.system.mounts.kernel import mount_overlay
 from picluster.runtime.system.mounts.pins import Pins
 from picluster.runtime.system.notes import say, write_text
@@ -44,7 +45,8 @@ def fill_folder(container: NewContainer, source: str, target: str) -> None:
         before = folder.read_status()
         if before.st_uid or not folder.is_empty():
             return
-        facts = f"{container.image} {container.user} {target} {stat.S_IMODE(before.st_mode):o}:{before.st_gid}"
+        origin = identify_origin(container.image, target)
+        facts = f"{origin} {container.user} {target} {stat.S_IMODE(before.st_mode):o}:{before.st_gid}"
         note = f"{EMPTY_FOLDERS}/{hashlib.sha256(os.fsencode(facts)).hexdigest()[:32]}"
         if os.path.exists(note):
             return
