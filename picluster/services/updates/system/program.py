@@ -21,7 +21,7 @@ import os
 import sys
 import time
 
-from picluster.services.updates.node_paths import OPEN, PREPARED, RECORDS, run_path
+from picluster.services.updates.node_paths import OPEN, PREPARED, PREPARER, RECORDS, run_path
 
 FOLLOW_AFTER_S = 3.0
 """Few trials end sooner, and those of `--no-undo` have a controller."""
@@ -31,6 +31,11 @@ def main(action: str, name: str, *arguments: str) -> int:
     """Run one action of the node's program for updates on the group `name`, and return the exit code."""
     if action == "prepare" and _is_prepared(name):
         return 0
+    if action == "prepare" and os.access(path := run_path(name, PREPARER), os.F_OK):
+        from picluster.services.updates.system.preparer import ask_preparer  # noqa: PLC0415  see above
+
+        if (code := ask_preparer(path, "".join(arguments))) is not None:
+            return code
     if action == "follow":
         time.sleep(FOLLOW_AFTER_S)
     if action in ("recover", "follow") and not os.access(f"{RECORDS}/{name}/{OPEN}", os.F_OK):
@@ -54,5 +59,16 @@ def _is_prepared(name: str) -> bool:
     return False
 
 
+def run_process(action: str, name: str, *arguments: str) -> int:
+    """Run `main` in a process of its own, which may fork."""
+    if action != "attempt":
+        return main(action, name, *arguments)
+    from picluster.services.updates.system.actions import run_action  # noqa: PLC0415  see above
+    from picluster.services.updates.system.preparer import serve_preparations  # noqa: PLC0415  see above
+
+    with serve_preparations(run_path(name, PREPARER), lambda unit: run_action("prepare", name, (unit,))):
+        return main(action, name, *arguments)
+
+
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    sys.exit(run_process(*sys.argv[1:]))
