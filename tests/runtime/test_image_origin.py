@@ -55,9 +55,10 @@ def test_only_an_edit_that_cannot_reach_the_path_keeps_its_origin(tmp_path, edit
     assert is_shared(tmp_path, path) is expected
 
 
-def test_another_user_makes_another_origin(tmp_path):
-    make_store(tmp_path, ["app/main.py"], {"User": "1000"})
-    assert not is_shared(tmp_path)
+@pytest.mark.parametrize(("key", "expected"), [("User", False), ("WorkingDir", False), ("Hostname", True), ("Image", True)])
+def test_only_settings_that_shape_a_new_volume_count(tmp_path, key, expected):
+    make_store(tmp_path, ["app/main.py"], {key: "1000"})
+    assert is_shared(tmp_path) is expected
 
 
 @pytest.mark.needs("root")

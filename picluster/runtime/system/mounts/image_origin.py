@@ -20,18 +20,19 @@ def identify_origin(image: str, path: str, store: str = f"{STORE}/storage") -> s
     path stands for the files.
     """
     try:
-        tops = {record["id"]: record["layer"] for record in json.loads(read_text(f"{store}/overlay-images/images.json"))}
+        tops = {one["id"]: one.get("layer") for one in json.loads(read_text(f"{store}/overlay-images/images.json"))}
         parents = {one["id"]: one.get("parent") for one in json.loads(read_text(f"{store}/overlay-layers/layers.json"))}
         file = binascii.b2a_base64(f"sha256:{image}".encode(), newline=False).decode()
         settings = json.loads(read_text(f"{store}/overlay-images/{image}/={file}"))["config"]
+        used_settings = [settings.get(key) for key in ("User", "WorkingDir")]  # others differ at each build
         layers = [tops[image]]
         while parent := parents[layers[-1]]:
             layers.append(parent)
         paths = (path, *ACCOUNTS)
         affecting = [layer for layer in layers for one in paths if _affects(f"{store}/overlay/{layer}/diff", one)]
-    except (OSError, ValueError, LookupError, TypeError):
+    except (OSError, ValueError, LookupError, TypeError, AttributeError):
         return image
-    return json.dumps([affecting[:1], settings])
+    return json.dumps([affecting[:1], used_settings])
 
 
 def _affects(folder: str, path: str) -> bool:
