@@ -7,6 +7,7 @@ from fnmatch import fnmatch
 import pytest
 
 from picluster.agent.install.agent import INVENTORY
+from picluster.backup import places as backups
 from picluster.controller.plan.parts import PARTS
 from picluster.errors import PiclusterError
 from picluster.inventory.keys import collect_inventory_keys
@@ -24,13 +25,21 @@ def home(tmp_path_factory):
     return Home(tmp_path_factory.mktemp("home"), table.FILES, table.SECRETS)
 
 
+def list_kept_backup_keys(inventory):
+    """They outlast the last app with data, so that its backups can be listed."""
+    has_data = any(backups.list_backed_up_services(inventory, name) for name in inventory.node_names)
+    paths = (backups.PASSWORD, backups.KEY, backups.KNOWN_HOSTS, backups.ENVIRONMENT)
+    return {f"file {path}" for path in paths if inventory.backup and not has_data}
+
+
 def compare_with_fresh_cards(home, edition, nodes):
     differences = []
+    kept = list_kept_backup_keys(edition.inventory)
     for name, fresh_node in home.set_up_fresh_cards(edition).items():
         state = nodes[name].describe_state()
         fresh = fresh_node.describe_state()
         for item in sorted(item for item in {*state, *fresh} if state.get(item) != fresh.get(item)):
-            if not (LEFTOVER.fullmatch(item) and fresh.get(item) == STOCK[name].get(item)):
+            if not ((LEFTOVER.fullmatch(item) or item in kept) and fresh.get(item) == STOCK[name].get(item)):
                 kind = "lacks" if item not in state else "has another" if item in fresh else "has"
                 differences.append(f"{name} {kind} {item}")
     assert not differences, " | ".join(differences)
