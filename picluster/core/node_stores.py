@@ -83,6 +83,7 @@ STORES = (
     Store("/var/lib/picluster/timers/*", Fate.COPY, "scheduled commands"),
     Store("/var/lib/picluster/blobs/*", Fate.COPY, "parts of images that were not loaded"),
     Store("/var/lib/picluster/image", Fate.COPY, "an image that is being loaded"),
+    Store("/var/cache/picluster-nightly", Fate.COPY, "images that the nightly run has downloaded"),
     Store("/var/cache/picluster-backup/rehearsal", Fate.COPY, "restored data for a rehearsal"),
     Store("/var/lib/containers/picluster-restored", Fate.COPY, "restored data for a rehearsal"),
     # All apps share it, so it is deleted whole when one of them leaves (`picluster.services.builds.install`).

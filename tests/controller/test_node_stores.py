@@ -49,7 +49,7 @@ WITHOUT_APP_CONTENT = {
         *(f"{STATE}/{name}" for name in ("stamps", "links", "awaited", "disposable", "empty-folders", "first-copies")),
         *(f"{STATE}/{name}" for name in ("log-allowances", "other-names", "packet-rules", "expected-files", "*.json")),
         *(f"{STATE}/{name}" for name in ("manifest.jsonl", "old-addresses")),
-        *(f"{STATE}-{name}" for name in ("history", "orders", "rehearsals", "notifier", "volumes/records.json")),
+        *(f"{STATE}-{name}" for name in ("history", "orders", "rehearsals", "notifier", "nightly", "volumes/records.json")),
         *(f"{STATE}-volumes/_immutable", "/var/lib/apt/periodic/picluster-security-updates"),
     ),
     "the owner's files that picluster has replaced": (f"{STATE}/kept",),
