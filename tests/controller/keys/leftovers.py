@@ -23,6 +23,10 @@ LEFTOVERS = {
         r"file /usr/local/(libexec/picluster-(runtime|check-loop|step|links)|share/picluster-(docker|hooks)/.*)",
         r"file /var/lib/picluster/links",
     ],
+    "a former member keeps what makes its saved rules loadable, since they may still have lines of picluster or Podman": [
+        r"(file /etc/systemd/system/|enabled |running |file /usr/local/libexec/)picluster-saved-rules(\.service|\.path)?",
+        r"file /etc/systemd/system/nftables.service.d/picluster.conf",
+    ],
     "time zone, locale and Wi-Fi country are left as they are when the inventory does not set them": [
         r"(file|link) /etc/(localtime|timezone|locale.conf|default/locale)",
         r"line /etc/locale.gen .*|file /usr/lib/locale/locale-archive|kernel cfg80211.ieee80211_regdom",
