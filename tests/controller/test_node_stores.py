@@ -95,8 +95,7 @@ class Pi(Pretended):
 
     def __init__(self, directory):
         super().__init__(directory)
-        for name in ("rm", "du"):
-            (self.programs / name).symlink_to(shutil.which(name))
+        (self.programs / "du").symlink_to(shutil.which("du"))
         for name in ("podman", "losetup"):
             self.play(name, "")
         self.is_on = True

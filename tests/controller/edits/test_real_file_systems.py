@@ -28,7 +28,7 @@ pytestmark = [
 @pytest.fixture
 def pi(tmp_path):
     pi = Pretended(tmp_path)
-    for name in ("btrfs", "cp", "findfs", "losetup", "mount", "umount", "du", "find", "rm"):
+    for name in ("btrfs", "cp", "findfs", "losetup", "mount", "umount", "du", "find"):
         (pi.programs / name).symlink_to(shutil.which(name))
     pi.at(holdings.VOLUMES_ROOT).mkdir(parents=True)
     pi.at("/proc/self").symlink_to("/proc/self")

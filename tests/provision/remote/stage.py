@@ -36,7 +36,7 @@ from tests.support.python import SHEBANG
 
 OWN = f"{os.geteuid()}:{os.getegid()}"
 """Whoever runs the tests, as an owner."""
-REAL = ("cat", "dd", "sh", "sleep", "sync", "true")
+REAL = ("cat", "dd", "rm", "sh", "sleep", "sync", "true")
 """Programs that need not be played."""
 
 # These two run for every question to a node, and importing pathlib would take most of their time.

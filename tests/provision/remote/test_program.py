@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -190,7 +189,6 @@ def test_a_connection_that_is_cut_within_a_blob_changes_nothing(node: Pretended)
 @pytest.mark.scenario
 def test_it_can_be_killed_between_any_two_words_and_the_next_run_finishes(node: Pretended, tmp_path: Path) -> None:
     """After each answer but the last a run is killed, without a chance to do anything about it."""
-    (node.programs / "rm").symlink_to(shutil.which("rm"))  # for the blobs that a killed run leaves
     wheel = make_wheel("app", APP)
     steps = [
         file("one"),

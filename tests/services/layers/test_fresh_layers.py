@@ -34,9 +34,7 @@ LAYERS = "/srv/app/_layers/app"
 @pytest.fixture
 def node(tmp_path):
     node = Pretended(tmp_path)
-    for program in ("du", "rm"):
-        if not (node.programs / program).exists():
-            (node.programs / program).symlink_to(shutil.which(program))
+    (node.programs / "du").symlink_to(shutil.which("du"))
     for path in (f"{LAYERS}/current/files/log", f"{LAYERS}/aside-1/files/old", "/srv/app/data/row"):
         node.put(path, "x" * 50_000)
     node.put("/proc/self/mountinfo", "")
