@@ -160,7 +160,7 @@ def test_verbs_of_this_node_reach_others_by_name(home: Path) -> None:
         done = picluster(home, *words)
         assert done.returncode == 2
         assert "Traceback" not in done.stderr
-    assert "web has no holder" in done.stderr
+    assert "no agent can be asked for the holder of web" in done.stderr
 
 
 def test_what_add_does_not_change_of_a_node_that_is_there_is_told(capsys: pytest.CaptureFixture[str]) -> None:

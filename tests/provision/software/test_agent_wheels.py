@@ -364,6 +364,7 @@ def test_what_is_had_nowhere_is_said_with_the_way_out(environment: dict[str, str
             opened.extractall(site)
     (record,) = site.glob("zeroconf-*/RECORD")
     record.unlink()
+    (site / "packaging").symlink_to(Path(packaging.__file__).parent)
     program = """
 from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.errors import ProvisionError
