@@ -46,6 +46,7 @@ class Listener(ControllerChannel):
 
 def reset(node: Pretended, most: int = 1_000) -> list[dict[str, object]]:
     listener = Listener(most)
+    listener.report_output = node.said.append
     target = node.node()
     target.controller = listener
     try:
