@@ -22,6 +22,8 @@ for module, names in {lacking!r}.items():
     for name in names:
         vars(importlib.import_module(module)).pop(name, None)
 sys.platform = "darwin"
+if hasattr(os, "process_cpu_count"):  # on Linux it calls sched_getaffinity
+    os.process_cpu_count = os.cpu_count
 
 
 def refuse_proc(event, arguments):
