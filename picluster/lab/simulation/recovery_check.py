@@ -61,6 +61,7 @@ class RecoveryCheck:
         self._faults = faults
         self._chance = chance
         self._began_ns = 0
+        self._was_any_agent_delayed = False
         self._available_nodes = list(machines)
         self._holders: dict[str, tuple[str, int]] = {}
         self._requested_moves: dict[str, str] = {}
@@ -108,7 +109,8 @@ class RecoveryCheck:
         # If both voters answer, both votes are needed: the gateway replaces a silent voter, not one in quarantine.
         needed_votes = len(voters) if newest.tie_breaker else newest.majority
         quarantine_end_ns = sorted(machine.votes_from_ns for machine in voters)[needed_votes - 1]
-        delay_ns = self._controller.longest_lease_ns if self._is_any_agent_delayed() else 0
+        self._was_any_agent_delayed = self._is_any_agent_delayed()
+        delay_ns = self._controller.longest_lease_ns if self._was_any_agent_delayed else 0
         pause_ns = max(BARRED_NS, FOREIGN_PAUSE_NS) if self._faults.last_refusal_ns >= 0 else 0
         if self._is_any_handover_running():
             delay_ns = max(delay_ns, LONGEST_STOP_NS)
@@ -121,11 +123,13 @@ class RecoveryCheck:
 
     def extend_deadline_ns(self) -> int:
         """Return the deadline for holding all addresses, extended for candidates that wait for a last holder that does not
-        return.
+        return, and for a handover that a delayed agent has begun only after the faults.
 
         This also updates `promised_ns`.
         """
         deadline_ns = self._shared.timeline.now_ns
+        if self._was_any_agent_delayed and self._is_any_handover_running():
+            deadline_ns += LONGEST_STOP_NS + self._longest_election_ns(self._controller.newest)
         for machine in (self._machines[name] for name in self._available_nodes):
             if machine.process is not None and (until_ns := machine.process.member.awaits_holders_until_ns):
                 deadline_ns = max(
