@@ -63,6 +63,7 @@ FOR_WHOLE_APPS = {
     "services copy": "{} --dry-run",
     "services export": "{} --to old --dry-run",
     "services remove": "{} --dry-run",
+    "nightly on": "{} --dry-run",
 }
 FOR_RECIPES = ("services renew", "services password")
 UNKNOWN = re.compile(r"no (service|app|node|floating address)|unknown|not a node")

@@ -29,6 +29,7 @@ SECTIONS = {
     "certificates.*": ('certificates."example.org"', 'provider = "desec"'),
     "old_addresses.*": ('old_addresses."192.168.1.11"', ""),
     "backup": ("backup", 'to = "pi3"'),
+    "nightly": ("nightly", ""),
 }
 """By its name in the list of keys, a valid section."""
 OTHERS = '[services.unit]\nunit = "unit.service"\nrun = "everywhere"\n'

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import confirm, show_lines, show_message
-from picluster.core.console.options import Completion, JsonOption, YesOption, option, repeated, words
+from picluster.core.console.options import Completion, DryRunOption, JsonOption, YesOption, option, repeated, words
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.nightly import LAST_RUN, STOPPED_S, LastRun, Nightly, NightResult
 from picluster.core.model.serialization import from_plain, to_plain
@@ -26,6 +26,7 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.nightly import describe_last_run
 from picluster.errors import PiclusterError
 from picluster.inventory import load
+from picluster.inventory.apps import suggest_whole_app
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import TomlEditor
@@ -60,7 +61,7 @@ class OffOptions(InventoryOption, YesOption):
     pass
 
 
-class OnOptions(OffOptions):
+class OnOptions(OffOptions, DryRunOption):
     apps: tuple[str, ...] = words("APP", completes=Completion.SERVICES, help="an app whose images are updated")
     at: str | None = option("--at", metavar="TIME", help="the time of day (default: 04:30)")
     node: str | None = option(
@@ -119,6 +120,9 @@ def describe_settings(settings: Nightly) -> Iterator[str]:
 
 def run_on(options: OnOptions) -> int:
     path, inventory = open_inventory(options.inventory)
+    for name in options.apps:
+        if advice := suggest_whole_app(inventory, name):
+            raise PiclusterError(advice)
     _require_names(options.apps, list_apps(inventory), "Compose app")
     _require_names(options.may_pause, list_workload_names(inventory), "app or service")
     members = [node.name for node in inventory.nodes if node.role is Role.MEMBER]
@@ -131,7 +135,7 @@ def run_on(options: OnOptions) -> int:
     settings = load(edit_section(read_document(path).text, keys), str(path)).setting(Nightly)
     assert settings is not None
     show_lines(*describe_settings(settings), f"For that, {settings.node} gets a key by which it is root on all Pis.")
-    if not confirm("Turn the nightly run on?", yes=options.yes):
+    if options.dry_run or not confirm("Turn the nightly run on?", yes=options.yes):
         show_message("nothing was done")
         return 0
     if code := _apply_section(path, inventory, keys):
