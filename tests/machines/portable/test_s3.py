@@ -101,5 +101,6 @@ def test_data_and_the_files_of_the_controller_come_back_from_s3(bucket, path, tm
     subprocess.run(
         [sys.executable, "-c", FETCH, bucket], input=line_of(path), text=True, cwd=laptop, env=environment, check=True
     )
-    (path.with_suffix(".secrets") / "backup/first-setup").unlink()  # a restored folder is no new cluster
+    for record in ("first-setup", "sheet-due"):  # a restored folder is no new cluster, and its password is not new
+        (path.with_suffix(".secrets") / "backup" / record).unlink()
     assert files_in(laptop) == files_in(path.parent)
