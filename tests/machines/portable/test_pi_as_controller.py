@@ -3,21 +3,27 @@
 import shutil
 import subprocess
 import sys
+import zlib
 from importlib import metadata
 
 import pytest
+from packaging.requirements import Requirement
 
 from picluster.lab.booted.machine import build_nsenter_prefix
 from picluster.lab.booted.root_system import cache_directory_of
 from picluster.lab.booted.stock_system import PASSWORD
-from picluster.provision.software.wheels import LIBRARIES
 from tests.machines.reports import parse_json
 from tests.machines.support.fresh import PROMPT, WEB, YES, count, fresh, holder
 from tests.machines.support.terminal import typed
 from tests.own_network import outside
 
-VERSIONS = [f"{name}=={metadata.version(name)}" for name in (*(one.name for one in LIBRARIES), "fabric", "paramiko")]
-INSTALLED = cache_directory_of() / "-".join(["console", *VERSIONS])
+CONSOLE = [
+    one.name
+    for one in map(Requirement, metadata.requires("picluster-toolkit"))
+    if not one.marker or one.marker.evaluate({"extra": "console"})
+]
+VERSIONS = [f"{name}=={metadata.version(name)}" for name in CONSOLE]
+INSTALLED = cache_directory_of() / f"console-{zlib.crc32(' '.join(VERSIONS).encode()):08x}"
 HOME = "/home/pi"
 
 
@@ -27,7 +33,7 @@ def _libraries():
     if not (INSTALLED / "complete").exists():
         python = ["--python-version=3.13", "--only-binary=:all:", "--no-compile", "--upgrade", f"--target={INSTALLED}"]
         with outside():
-            subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", *python, "pyyaml", *VERSIONS], check=True)
+            subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", *python, *VERSIONS], check=True)
         (INSTALLED / "complete").touch()
 
 
