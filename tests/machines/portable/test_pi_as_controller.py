@@ -22,7 +22,8 @@ CONSOLE = [
     for one in map(Requirement, metadata.requires("picluster-toolkit"))
     if not one.marker or one.marker.evaluate({"extra": "console"})
 ]
-VERSIONS = [f"{name}=={metadata.version(name)}" for name in CONSOLE]
+# The pip that comes with Python need not be in the index.
+VERSIONS = [name if name == "pip" else f"{name}=={metadata.version(name)}" for name in CONSOLE]
 INSTALLED = cache_directory_of() / f"console-{zlib.crc32(' '.join(VERSIONS).encode()):08x}"
 HOME = "/home/pi"
 
