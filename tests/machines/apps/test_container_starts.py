@@ -58,7 +58,7 @@ def trace_programs(stage):
             stage.until(lambda: all(f"{pid} attached" in (stage.desk / "strace").read_text() for pid in leaders), "strace")
             yield lines
         finally:
-            strace.terminate()
+            strace.kill()  # detaching in order hangs at a process that waits for its child of vfork
     lines += [line for line in file.read_text().splitlines() if "execve(" in line and not TIMED_JOBS.search(line)]
 
 
