@@ -407,3 +407,10 @@ def test_what_features_do_on_a_pi_needs_no_library_of_the_controller(part) -> No
     modules = [f"{feature}.{part}" for feature in FEATURES if find_spec(f"{feature}.{part}")]
     loaded = loaded_by("picluster.monitoring.commands.doctor_on_node", *modules)
     assert not {"bcrypt", "cryptography", "fabric", "packaging", "paramiko", "rich", "segno", "yaml"} & loaded
+
+
+def test_a_module_that_is_a_program_defines_everything_before_it_runs() -> None:
+    """Tests import such a module, and so never miss a name that stands below its start."""
+    programs = {path: text for path in MODULES if "\nif __name__ ==" in (text := path.read_text(encoding="utf-8"))}
+    assert programs
+    assert not [path for path, text in programs.items() if not isinstance(ast.parse(text).body[-1], ast.If)]

@@ -55,8 +55,6 @@ FLAGS_OFFSET = 13
 """The offset of the flags in a TCP header. A first packet has one of the two values below (RFC 9293, RFC 3168)."""
 SYN = b"\x02"
 ECN_SYN = b"\xc2"
-
-
 MASTER = Path("/run/haproxy-master.sock")
 """The master process of Debian's HAProxy listens here (management guide of HAProxy, 9.4)."""
 LONGEST_S = 3.0
@@ -183,13 +181,6 @@ def _send_command(socket_path: Path, command: str) -> str:
     return reply.decode(errors="replace")
 
 
-if __name__ == "__main__":
-    try:
-        drain(ip_address(sys.argv[1]))
-    except (KernelError, OSError) as error:
-        sys.exit(f"requests to {sys.argv[1]} may be lost: {error}")
-
-
 def ignore_new_connections(address: IPAddress, duration_s: float) -> None:
     """Drop new TCP connections to the address for this many seconds from now, replacing any earlier such rule.
 
@@ -232,3 +223,10 @@ def _build_table_messages(address: IPAddress, duration_s: float) -> Iterator[byt
         closed = load_meta(NFT_META_TIME_NS) + convert_to_network_order(TIME.size) + match_in_set(CLOSED, 1)
         yield new_rule(NFPROTO_INET, TABLE, "incoming", family, destination, tcp, is_first_packet, closed, DROP)
     yield fill_set(NFPROTO_INET, TABLE, CLOSED, TIME.pack(LAST_MOMENT), TIME.pack(round(duration_s * 1_000)))
+
+
+if __name__ == "__main__":
+    try:
+        drain(ip_address(sys.argv[1]))
+    except (KernelError, OSError) as error:
+        sys.exit(f"requests to {sys.argv[1]} may be lost: {error}")
