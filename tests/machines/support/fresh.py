@@ -45,7 +45,7 @@ from picluster.lab.booted.machines import run_world
 from picluster.lab.booted.software import wheel_directories
 from picluster.lab.booted.stock_system import Card, read_card_from_secrets
 from picluster.lab.processes import build_lab_environment
-from tests.machines.support.journals import excerpts
+from tests.machines.support.journals import excerpts, find_mistakes
 from tests.machines.support.prepared_cards import PreparedWorld
 from tests.machines.support.snapshots import Snapshot, snapshot
 from tests.machines.support.stage import refused
@@ -440,6 +440,8 @@ def _guarded(world: AnyWorld, act: Callable[[AnyWorld], None], told: int, most_s
     failure = ""
     try:
         act(world)
+        mistakes = find_mistakes(world.logs)
+        assert not mistakes, "\n".join(mistakes)
     except BaseException:  # an assertion as well as an error belongs into the report of the process outside
         failure = f"{traceback.format_exc()}\n{excerpts(world.logs)}"
     signal.setitimer(signal.ITIMER_REAL, 0)
