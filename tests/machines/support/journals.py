@@ -13,7 +13,7 @@ MISTAKES = ("NameError", "UnboundLocalError", "AttributeError", "TypeError", "Ke
 
 
 def find_mistakes(logs):
-    """Tracebacks of picluster's programs. systemd restarts those, or ignores their result, so a test may see nothing else."""
+    """Tracebacks of picluster's programs. systemd restarts those or ignores their result, so a test may miss them."""
     found = []
     for log in filter(Path.exists, logs):
         for match in TRACEBACK.finditer(log.read_text(encoding="utf-8", errors="replace")):
