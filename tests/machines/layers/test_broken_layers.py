@@ -83,7 +83,9 @@ def test_only_the_owner_replaces_a_broken_layer(stage):
         assert "'/server.pid'" in owner.asks("logs rails/rails")
         assert shell("tunnel", "cat /note") == ["mine"]
         await_advice("silent", "up --force-recreate silent/silent")
-        assert list_aside() == {}
+        assert list_aside().keys() == {"rails"}
+        kept = stage.pi("pi2").run("find", f"{list_aside()['rails']['place']}/files", "-type", "f", "-printf", "%P\n")
+        assert kept.split() == ["server.pid"]
 
         stage.pi("pi2").run("rm", "/var/lib/picluster-volumes/typo/live/data/typo")
         owner.asks("restart typo", 0)
@@ -91,7 +93,7 @@ def test_only_the_owner_replaces_a_broken_layer(stage):
         owner.asks("up --force-recreate ledger/ledger silent/silent --yes")
         for app in ("ledger", "silent"):
             assert shell(app, "cat /data/rows; test ! -e /note") == ["rows"]
-        assert list_aside().keys() == {"ledger", "silent"}
+        assert list_aside().keys() == {"rails", "ledger", "silent"}
 
         stage.pi("pi2").run("rm", f"{list_aside()['ledger']['place']}/files/busy")
         owner.asks(f"services kept --restore {list_aside()['ledger']['id']} --yes", 0)
