@@ -248,8 +248,7 @@ class History(ExitStack):
     def port(self):
         self._is_private = not self._is_private
         (self._stage.desk / "wiki/compose.yml").write_text(WIKI.replace("{private}", "127.0.0.1:" * self._is_private))
-        keys = self._keys()
-        needs_list = not self._is_private and "house" in keys["addresses"] and "old_addresses" not in keys
+        needs_list = not self._is_private and "old_addresses" not in self._keys()
         self._owner.asks("up --yes", 2 if needs_list else 0)
         if needs_list:
             self.senders()
