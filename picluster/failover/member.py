@@ -457,8 +457,10 @@ class Member:
         return self._succession.compute_own_rank(now_ns, floating)
 
     def choose_successor(self, now_ns: int, floating: FloatingAddress) -> str:
-        """Return the peer that should take the address over, or an empty string if no peer can."""
-        return self._succession.choose_successor(now_ns, self.candidacies[floating.name])
+        """Return the peer that should take the address over, or an empty string if no peer can. It is also empty if a
+        reload has just taken the address from this node."""
+        candidacy = self.candidacies.get(floating.name)
+        return self._succession.choose_successor(now_ns, candidacy) if candidacy else ""
 
     def draw_jitter_ns(self, max_ns: int) -> int:
         return self._chance.randrange(max_ns + 1)

@@ -5,7 +5,7 @@ import pytest
 from picluster.agent.hosting.dead_connections import MOST_KEPT, ROUNDS_MS
 from picluster.core.model.messages import Connected, Envelope, TcpClient
 from picluster.failover.wire.connected import MOST_CLIENTS
-from tests.agent.support.workbench import Bench
+from tests.agent.support.workbench import TWO_ADDRESSES, Bench, inventory
 
 
 def clients(count, first=40_000):
@@ -40,6 +40,22 @@ def test_a_connection_that_began_just_before_a_move_reaches_the_successor():
     bench.run(25)
     assert bench.keeper.held == set()
     assert told(bench.puppets["pi2"]) == [tuple(clients(1))]
+
+
+@pytest.mark.parametrize(
+    "edited",
+    ["", '[addresses.dns]\naddress = "10.77.0.177"\n', TWO_ADDRESSES + 'candidates = ["pi2", "pi3"]\n'],
+    ids=["removed", "another IP address", "only other nodes"],
+)
+def test_an_edit_takes_an_address_with_clients_away_and_the_others_stay(edited):
+    bench = Bench(TWO_ADDRESSES).holding()
+    bench.clients.open = clients(1)
+    bench.agent.reconfigure(bench.settings_with(inventory(more=edited)))
+    assert bench.keeper.held == {"web"}
+    bench.run(25)
+    assert "dns" in {message.address for message in bench.puppets["pi2"].heard_of(Connected)}
+    bench.run(3_000)
+    assert "web" in bench.keeper.held
 
 
 def successor_that_heard(*lists, pause_ms=0):
