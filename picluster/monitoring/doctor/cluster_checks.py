@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator
 from picluster import __version__
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
-from picluster.core.conditions.reasons import describe_reasons
+from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.model.inventory import Node
-from picluster.monitoring.doctor.evidence import AGENT, AGENT_CONFIGURATION_FILES, Evidence, ExaminedNode
+from picluster.monitoring.doctor.evidence import AGENT, AGENT_CONFIGURATION_FILES, EXECUTOR, Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import (
     Finding,
     bad,
@@ -80,7 +80,7 @@ def check_host_keys(evidence: Evidence) -> Iterator[Finding]:
 def check_agent(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
     unit = examined.facts.units.get(AGENT)
     if examined.facts.agent is not None:
-        yield good("runs")
+        yield _explain_silent_executor(examined, evidence) if _lacks_executor(examined) else good("runs")
     elif unit is None or unit.load == "not-found":
         yield bad("no agent is installed there", command=evidence.build_up_command())
     elif change := examined.facts.python_change:
@@ -92,6 +92,21 @@ def check_agent(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]
             "Check its log",
             evidence.build_root_command("journalctl -u picluster -n 20"),
         )
+
+
+def _lacks_executor(examined: ExaminedNode) -> bool:
+    reports = (view.report_of(examined.node) for view in (examined.snapshot.services if examined.snapshot else ()))
+    return any(report and report.find_reason(Code.NO_EXECUTOR) for report in reports)
+
+
+def _explain_silent_executor(examined: ExaminedNode, evidence: Evidence) -> Finding:
+    unit = examined.facts.units.get(EXECUTOR)
+    if unit is None or unit.load == "not-found":
+        return bad("runs, but its executor is not installed", command=evidence.build_up_command())
+    observation = f"runs, but its executor is {unit.active} and does not answer"
+    if unit.active == "inactive":
+        return bad(observation, command=evidence.build_root_command("systemctl start picluster-executor"))
+    return bad(observation, "Check its log", evidence.build_root_command("journalctl -u picluster-executor -n 20"))
 
 
 def check_versions(evidence: Evidence) -> Iterator[Finding]:

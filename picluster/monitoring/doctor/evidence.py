@@ -35,6 +35,7 @@ from picluster.provision.node_context import CONTEXT_QUERY
 from picluster.provision.nodes.shell import Shell
 
 AGENT = "picluster.service"
+EXECUTOR = "picluster-executor.service"
 COPY = f"{CONFIGURATION}/cluster.toml"
 """A node's own copy of the inventory."""
 AGENT_CONFIGURATION_FILES = (f"{CONFIGURATION}/agent.toml", COPY, f"{CONFIGURATION}/cluster.key")
@@ -50,7 +51,7 @@ QUESTION = FactsQuery(
     secrets=AGENT_CONFIGURATION_FILES,
     devices=CONTEXT_QUERY.devices,
     packages=CONTEXT_QUERY.packages,
-    units=(*CONTEXT_QUERY.units, AGENT, *FIREWALLS),
+    units=(*CONTEXT_QUERY.units, AGENT, EXECUTOR, *FIREWALLS),
     modules=("loop", "btrfs", "drbd"),
     ports=("all",),
     stamps=(ports_stamp_name("front-door"),),

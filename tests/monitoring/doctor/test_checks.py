@@ -94,6 +94,17 @@ def nobody_asks() -> Evidence:
     return replace(HEALTHY, patients=[replace(one, signs=replace(one.signs, dns_devices="")) for one in HEALTHY.patients])
 
 
+def without_executor(state: str) -> Evidence:
+    report = ServiceNodeView("pi2", ServiceState.MISSING, reasons=(make_reason(Code.NO_EXECUTOR),))
+    units = {"picluster-executor.service": UnitFact("loaded", "enabled", state)} if state else {}
+    return spoiled(
+        "pi2",
+        lambda one: snapshot(services=(replace(HOME, nodes=(report,)),))(
+            replace(one, facts=replace(one.facts, units=units))
+        ),
+    )
+
+
 def with_old_side(**facts) -> Evidence:
     return replace(HEALTHY, patients=[replace(HEALTHY.patients[0], gathered=(OldSide(**facts),)), *HEALTHY.patients[1:]])
 
@@ -179,6 +190,11 @@ CASES = [
         "journalctl",
     ),
     Case("agent", BAD, "no agent is installed", facts(agent=None, units={}), "pi2", "picluster up home.toml --limit pi2"),
+    Case(
+        "agent", BAD, "its executor is inactive", without_executor("inactive"), "pi2", "systemctl start picluster-executor"
+    ),
+    Case("agent", BAD, "its executor is activating", without_executor("activating"), "pi2", "-u picluster-executor"),
+    Case("agent", BAD, "its executor is not installed", without_executor(""), "pi2", "picluster up home.toml --limit pi2"),
     Case("versions", WARNING, "0.0.1 on pi2", agent_of(version="0.0.1"), command="picluster upgrade home.toml"),
     Case("versions", WARNING, "99.0 on pi2", agent_of(version="99.0")),
     Case("sensors", UNKNOWN, "the companion is not reading", spoiled("pi2", lambda one: replace(one, sensed=False)), "pi2"),
