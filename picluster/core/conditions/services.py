@@ -60,7 +60,10 @@ FIXES = {
     Code.SHARE_SILENT: ("Check that the server is on and connected", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.RUN_FULL: ("Delete files in /run on that Pi, or reboot it", ""),
-    Code.PORT_TAKEN: ("Stop that program (see sudo ss -tulpn on that Pi), or choose another port", ""),
+    Code.PORT_TAKEN: (
+        "Choose another port, or stop that program (see sudo ss -tulpn on that Pi) and run",
+        "picluster restart {part}",
+    ),
     Code.CARD_DAMAGED: ("", ""),
     Code.UNREACHABLE: ("For details", "picluster doctor"),
     Code.ACCESS_RULES_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
