@@ -8,9 +8,11 @@ from itertools import cycle, islice, pairwise
 
 import pytest
 
+from picluster.core.model.backup import REFILLING_MARKER
 from picluster.core.model.containers import derive_mirror_number
 from tests.loops import loop_device, write_lsblk
 from tests.machines.cluster.reports import ask_json
+from tests.machines.services.test_backup import fixes
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.own_kernel import Board, complete, kernel, reporting_journals
 
@@ -254,7 +256,12 @@ def is_backed_up_as_of_one_moment(stage, client, writer):
 
 
 def is_restored_on_both_nodes(stage, writer, other, counts):
+    """As `status` advises if a rollback was interrupted."""
+    writer.run("touch", f"{DATA}/{REFILLING_MARKER}")
+    writer.run("systemctl", "stop", "diary")
+    stage.until(lambda: ("refill-unfinished", "picluster restore diary") in fixes(stage), "the cause is shown", 120.0)
     print(stage.picluster("restore", "diary", "--yes", most_s=240.0).text)
+    assert "refill-unfinished" not in dict(fixes(stage))
     restored = writer.run("cat", f"{DATA}/lines").split()
     assert len(restored) in counts
     assert restored == [str(number) for number in range(1, len(restored) + 1)]
