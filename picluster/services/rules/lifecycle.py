@@ -125,6 +125,9 @@ class ServiceLifecycle:
             held_address.leaving = UNSET
             held_address.asked.clear()
         if ordered != held_address.tasks:
+            stopped = {task.name for task in held_address.tasks if task.stopped}
+            for task in (task for task in ordered if task.name in stopped and not task.stopped):
+                self.unblock(task.name)  # the cause of a failure may have been fixed during the stop
             self._change_tasks(held_address, ordered)
         held_address.until_ns = max(held_address.until_ns, until_ns)
         life_end_ns = self._compute_life_end_ns(held_address)

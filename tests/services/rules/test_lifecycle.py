@@ -64,6 +64,16 @@ def test_a_start_in_vain_is_tried_again_and_a_failed_service_is_not():
     assert tenancies.tick(3 * REPEAT_REQUEST_NS, BOTH, views(database=FAILED)) == []
 
 
+@pytest.mark.parametrize("view", [FAILED, OFF, UnitView("failed", blocked=True), UnitView(blocked=True)])
+def test_a_start_after_a_stop_does_not_wait_for_the_retry_of_an_earlier_one(view):
+    tenancies = held(until_ns=100 * S)
+    assert tenancies.tick(1, BOTH, views(database=view)) == []
+    tenancies.hold("home", 100 * S, (HOME, replace(DATABASE, stopped=True)))
+    tenancies.tick(2, BOTH, views(database=view))
+    tenancies.hold("home", 100 * S, BOTH)
+    assert Start(DATABASE) in tenancies.tick(3, BOTH, views(database=view))
+
+
 def test_what_was_killed_at_the_end_of_a_lease_starts_with_the_next():
     tenancies = ServiceLifecycle()
     tenancies.hold("home", 4 * S, BOTH)
