@@ -203,7 +203,8 @@ for render in (export.render_for_stdout, export.render_svg, status_text.render_o
 
 
 def test_what_only_a_controller_does_says_so_on_a_node(installed):
-    done = subprocess.run([installed / "bin/picluster", "simulate"], capture_output=True, text=True, check=False, timeout=60)
+    command = [installed / "bin/picluster", "simulate"]
+    done = subprocess.run(command, env={"PATH": os.defpath}, capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stderr) == (
         2,
         "picluster simulate: this command is not installed on nodes; run it on your own machine\n",
