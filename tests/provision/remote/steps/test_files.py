@@ -57,10 +57,11 @@ def test_links_change_in_one_step(node: Pretended) -> None:
     assert os.fspath(node.at("/opt/app").readlink()) == "/opt/app-2"
 
 
-def test_directories(node: Pretended) -> None:
-    step = MakeDirectory("/var/lib/app/data", mode=0o700, owner=OWN)
+@pytest.mark.parametrize("wanted", [0o700, 0o2777])
+def test_directories(node: Pretended, wanted: int) -> None:
+    step = MakeDirectory("/var/lib/app/data", mode=wanted, owner=OWN)
     assert node.do(step, step) == [True, False]
-    assert mode(node.at("/var/lib/app/data")) == 0o700
+    assert mode(node.at("/var/lib/app/data")) == wanted
     assert mode(node.at("/var/lib/app")) == 0o755
 
 
