@@ -86,6 +86,15 @@ class HeldAddress:
         if last_request is Start and view.state == "active" and now_ns >= asked_ns + LONG_RUN_NS:
             self.asked[service] = (Start, asked_ns, 0)
 
+    def forget_starts_of_stopped_services(self, views: Mapping[str, UnitView]) -> None:
+        """The owner may fix the cause of a failure during a stop, so the next start counts as the first."""
+        for name in (task.name for task in self.tasks if task.stopped):
+            view = views.get(name, GONE)
+            is_idle = view.state in ("inactive", "failed") and not self.may_be_starting(name, view)
+            if is_idle and self.asked.get(name, (None,))[0] is Start:
+                del self.asked[name]
+                self.retries.pop(name, None)
+
     def has_failed_to_run(self, service: str, view: UnitView, now_ns: int) -> bool:
         """Tell whether the service was started but has failed, keeps crashing, keeps exiting, or has waited in systemd's
         queue for too long. A blocked one has not failed."""

@@ -125,9 +125,6 @@ class ServiceLifecycle:
             held_address.leaving = UNSET
             held_address.asked.clear()
         if ordered != held_address.tasks:
-            stopped = {task.name for task in held_address.tasks if task.stopped}
-            for task in (task for task in ordered if task.name in stopped and not task.stopped):
-                self.unblock(task.name)  # the cause of a failure may have been fixed during the stop
             self._change_tasks(held_address, ordered)
         held_address.until_ns = max(held_address.until_ns, until_ns)
         life_end_ns = self._compute_life_end_ns(held_address)
@@ -284,6 +281,7 @@ class ServiceLifecycle:
             elif held_address.leaving:
                 effects += self._continue_leaving(address, held_address, now_ns, views)
             elif not self._maintenance:
+                held_address.forget_starts_of_stopped_services(views)
                 effects += start_due_services(held_address, now_ns, views, self._queue.waiting)
                 stopped = [
                     task

@@ -367,6 +367,18 @@ def test_a_service_that_systemd_keeps_restarting_has_failed_until_a_user_restart
     assert board.told() == {task.name: ServiceState.RUNNING}
 
 
+def test_a_failure_from_before_a_stop_is_not_told_after_the_next_order_to_start(board):
+    """The order comes at once, and the lease that allows the start with its next renewal."""
+    board.starts_end_in("failed")
+    board.holds(HOME, 2)
+    board.holds(replace(HOME, stopped=True), 1)
+    board.starts_end_in("active")
+    board.hears(Guard((HOME,)))
+    assert board.told() == {"home": ServiceState.STARTING}
+    assert board.holds(HOME, 1) == 1
+    assert board.told() == {"home": ServiceState.RUNNING}
+
+
 def test_a_failure_is_told_with_its_reason(board):
     board.systemd.states[NAMES.unit] = "failed"
     board.details = {"Result": "exit-code", "ExecMainStatus": "3"}
