@@ -12,7 +12,7 @@ from picluster.core.model.backup import REFILLING_MARKER
 from picluster.core.model.containers import derive_mirror_number
 from tests.loops import loop_device, write_lsblk
 from tests.machines.cluster.reports import ask_json
-from tests.machines.services.test_backup import fixes
+from tests.machines.services.test_backup import fixes, runs_on
 from tests.machines.support.fresh import WEB, fresh, new, put_cards_in
 from tests.machines.support.own_kernel import Board, complete, kernel, reporting_journals
 
@@ -262,6 +262,8 @@ def is_restored_on_both_nodes(stage, writer, other, counts):
     stage.until(lambda: ("refill-unfinished", "picluster restore diary") in fixes(stage), "the cause is shown", 120.0)
     print(stage.picluster("restore", "diary", "--yes", most_s=240.0).text)
     assert "refill-unfinished" not in dict(fixes(stage))
+    if runs_on(stage) != writer.name:  # a refused start has moved the address
+        writer, other = other, writer
     restored = writer.run("cat", f"{DATA}/lines").split()
     assert len(restored) in counts
     assert restored == [str(number) for number in range(1, len(restored) + 1)]
