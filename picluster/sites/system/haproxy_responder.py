@@ -87,6 +87,9 @@ async def _serve(
             cleanup.callback(transport.close)
         threading.Thread(target=lambda: (wait_for_end(), loop.call_soon_threadsafe(ended.set)), daemon=True).start()
         await ended.wait()
+        # asyncio prints a traceback for a connection that it has accepted, but not yet set up, when the server closes.
+        loop.remove_reader(listener)
+        await asyncio.sleep(0)
     await asyncio.sleep(0)  # the transport closes its socket in the loop's next turn
 
 
