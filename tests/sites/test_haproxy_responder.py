@@ -27,15 +27,15 @@ def test_a_check_that_arrives_with_the_end_leaves_no_traceback(monkeypatch, capl
             return clients.enter_context(socket.create_connection(listener.getsockname()))
 
         def end_and_connect(_service):
-            over.set()
-            waiters.get().join()
-            connect().sendall(b"photos\n")
+            if not over.is_set():
+                over.set()
+                waiters.get().join()
+                connect().sendall(b"photos\n")
             return "up"
 
         first = connect()
         first.sendall(b"photos\n")
-        answers = iter([end_and_connect, str])
-        serve(listener, lambda service: next(answers)(service), None, bytes, wait_for_end)
+        serve(listener, end_and_connect, None, bytes, wait_for_end)
         assert first.recv(9) == b"up\n"
     gc.collect()
     assert (ignored, caplog.records) == ([], [])
