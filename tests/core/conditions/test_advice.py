@@ -1,9 +1,10 @@
-"""Each piece of advice is a command that parses and fits the state. Where three agents suffice, it is followed."""
+"""Each piece of advice is a command that parses and fits the state, and a test follows it: here, if three agents suffice."""
 
 import re
 import shlex
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -26,7 +27,12 @@ from tests.core.conditions.snapshots import FAILED, MISSING, NAMES, RUNNING, STO
 from tests.core.conditions.test_kinds import KINDS
 from tests.support.tables import cases
 
-VALUES = {Code.LAYER_LARGE: ("wiki", "pi1", "wiki/web", "1 GB"), Code.FRESH_LAYER: ("it crashed", "0a1b2c3d")}
+VALUES = {
+    Code.LAYER_LARGE: ("wiki", "pi1", "wiki/web", "1 GB"),
+    Code.FRESH_LAYER: ("it crashed", "0a1b2c3d"),
+    Code.VOLUME_FULL: ("wiki", "100", "size"),
+    Code.VOLUME_LOW: ("wiki", "92", "card"),
+}
 COMMAND = re.compile(r"picluster (.+?)(?=$|[.,;:)]| (?:with|names|can) )")
 APPLIES = {
     "active": lambda snapshot: any(node.state.value == "standby" for node in snapshot.nodes),
@@ -78,6 +84,52 @@ def test_each_command_parses_and_fits_its_state():
                 assert operands <= known_names, (name, line)
                 assert all(applies(snapshot) for start, applies in APPLIES.items() if line.startswith(start)), (name, line)
     assert {"recover", "doctor", "restore wiki", "restart wiki-web", "up --force-recreate wiki/web"} < parsed
+
+
+FOLLOWED = {
+    "core/conditions/test_advice.py": ("To end it", "To start it:"),
+    "machines/cluster/test_advice.py": (
+        "See its last lines",
+        "See its log",
+        "To find out why",
+        "Delete files in /run",
+        "Delete files on that card",
+        "stop that program",
+        "To set those files aside",
+        "To try them again",
+        "To make one",
+        "To see why",
+        "Add a second destination",
+        "picluster doctor names the directory",
+        "remove size from",
+        "To choose its data",
+    ),
+    "machines/apps/test_data_of_an_app.py": ("To start it anyway", "To see what is left", "To restore or delete that data"),
+    "machines/apps/test_rehearsed_takeovers.py": ("Fix that on", "/etc/fstab"),
+    "machines/apps/test_updates_of_an_app.py": ("To bring it up to date",),
+    "machines/cluster/test_worst_days.py": ("permanently lost", "Set an address from", "To finish it: picluster recover"),
+    "machines/layers/test_broken_layers.py": ("If a leftover file is the cause",),
+    "machines/reach/test_witness.py": ("For details",),
+    "machines/services/test_backup.py": ("To finish it: picluster restore",),
+    "machines/services/test_mirrors.py": ("Move it to the node that was interrupted",),
+}
+"""Words of the advice, by the test that does what it says."""
+NOT_FOLLOWED = {
+    "it asks for hardware": ("Check its power", "Check its cable", "Replace that card", "a Pi with more memory"),
+    "it asks for nothing": ("They are copied when",),
+    "no test fills a mirror, or the card of a volume that grows": ("set a larger size", "see what else is using"),
+    "only 0.9.0 has replaced layers by itself": ("To restore them",),
+    "the lab has no NFS or SMB": ("Check that the server is on",),
+    "each volume in the lab can hold an overlay": ("To reset them at each start",),
+}
+
+
+def test_each_piece_of_advice_has_a_test_that_follows_it():
+    fixes = {condition.fix for _, snapshot in list_snapshots() for condition in list_conditions(snapshot)} - {""}
+    listed = [words for table in (FOLLOWED, NOT_FOLLOWED) for row in table.values() for words in row]
+    assert [fix for fix in fixes if not any(words in fix for words in listed)] == []
+    assert [words for words in listed if not any(words in fix for fix in fixes)] == []
+    assert [file for file in FOLLOWED if not (Path(__file__).parents[2] / file).exists()] == []
 
 
 CAUSES = {
