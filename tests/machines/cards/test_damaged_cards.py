@@ -41,6 +41,7 @@ INSTALLED = {
     "configuration": r"/etc/picluster/(agent\.toml|cluster\..*)",
     "keys": r"/etc/picluster/(volumes\.pem|backup/.*)",
     "system": r"/etc/(?!picluster/|systemd/system/).*picluster.*",
+    "drop-ins": r"/etc/systemd/system/nftables\.service\.d/picluster\.conf",
 }
 """`up` gives these files their content again."""
 RECORDS = {
