@@ -31,6 +31,8 @@ OPEN_PORT_COMMANDS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd 
 REVERSE_PROXY = "front-door"
 LOSSY_PERCENT = 5
 """The loss at which the check warns. A lost renewal is repeated, so a few cost nothing (docs/guides/tune.md)."""
+PROBING_S = 10.0
+"""How far apart the ARP probes of the nodes may be."""
 UNHEARD_STATES = frozenset({NodeState.SILENT, NodeState.STARTING})
 """The states that an agent reports for a peer from which it receives nothing."""
 
@@ -83,12 +85,21 @@ def _report_duplicate_address(evidence: Evidence, address: str, macs: set[str]) 
     if len(nodes) == 1:
         observation = f"two interfaces of {nodes[0]} answer for {address}, so its neighbours alternate between them"
         return warning(observation, command=evidence.build_up_command("--only", "network", nodes=nodes[0]))
+    if _has_just_moved(evidence, address):
+        reason = f"{address} has just moved, so {' and '.join(nodes)} may have answered in turn"
+        return unknown(reason, "Check again", f"{evidence.program} doctor")
     observation = f"{' and '.join(nodes)} answer for {address}"
     if _is_floating_address(evidence, address):
-        fix = "Unless it has just moved, one of them has it as a static address: find it with `ip address` and remove it"
+        fix = "One of them has it as a static address: find it with `ip address` and remove it"
     else:
         fix = "Give each of them its own address"
     return bad(observation, fix)
+
+
+def _has_just_moved(evidence: Evidence, address: str) -> bool:
+    """Each node asks its agent after its probes."""
+    views = (view for examined in evidence.patients if examined.snapshot for view in examined.snapshot.addresses)
+    return any(view.address == address and view.held_for_s is not None and view.held_for_s < PROBING_S for view in views)
 
 
 def _is_floating_address(evidence: Evidence, address: str) -> bool:

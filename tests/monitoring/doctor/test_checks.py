@@ -105,6 +105,13 @@ def without_executor(state: str) -> Evidence:
     )
 
 
+def after_a_move(held_for_s: float, other_mac: str) -> Evidence:
+    """Two machines have answered for the floating address."""
+    evidence = heard(PI1, PI3, WEB, ArpReply(FLOATING, other_mac))
+    moved = snapshot(addresses=(replace(FREE, holder="pi3", held_for_s=held_for_s),))
+    return replace(evidence, patients=[*evidence.patients[:2], moved(evidence.patients[2])])
+
+
 def with_old_side(**facts) -> Evidence:
     return replace(HEALTHY, patients=[replace(HEALTHY.patients[0], gathered=(OldSide(**facts),)), *HEALTHY.patients[1:]])
 
@@ -258,6 +265,9 @@ CASES = [
     Case("Wi-Fi power saving", UNKNOWN, "iw", signs(power_saving=(PowerSaving("wlan0", on=None),)), "pi2", "packages"),
     Case("one machine for each address", BAD, STRANGER, heard(PI1, PI3, WEB, ArpReply(address("pi2"), STRANGER))),
     Case("one machine for each address", BAD, "pi1 and pi3 answer", heard(PI1, PI3, WEB, ArpReply(FLOATING, mac("pi3")))),
+    Case("one machine for each address", UNKNOWN, "has just moved", after_a_move(2.0, mac("pi3"))),
+    Case("one machine for each address", BAD, f"pi3 answer for {FLOATING}", after_a_move(60.0, mac("pi3"))),
+    Case("one machine for each address", BAD, f"{STRANGER} answer for {FLOATING}", after_a_move(2.0, STRANGER)),
     Case(
         *("one machine for each address", WARNING, "two interfaces of pi1"),
         *(heard(PI1, PI3, WEB, ArpReply(address("pi1"), "e4:5f:01:00:00:01")), "", "--limit pi1 --only network"),
